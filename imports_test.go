@@ -81,6 +81,7 @@ var importTable = []importRule{
 	{"blockdev", with(libraries, "journal")},
 	{"internal/restore/attachment", with(libraries, "blockdev")},
 	{"internal/disk/lio", libraries},
+	{"internal/share/sharing", with(libraries, "admin/v1", "cluster", "source", "target/export", "internal/share/agent")},
 	{"internal/share/agent", with(libraries, "blockdev", "internal/disk/lio", "internal/restore/attachment")},
 	{"ship", with(libraries, "journal")},
 	{"internal/relay", with(libraries, "ship")},

@@ -14,7 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/hook"
 )
 
-// maxExports bounds REDOUBT_EXPORTS and REDOUBT_ADDRESSES, in bytes: the kernel takes 128 KiB for each.
+// maxExports bounds REDOUBT_EXPORTS, REDOUBT_ADDRESSES and REDOUBT_SHARES, in bytes: the kernel takes 128 KiB for each.
 const maxExports = 100 << 10
 
 // formatDisks writes a line for each disk: group, disk, node, URI, position and
@@ -75,16 +75,46 @@ func (w *work) addresses(ctx context.Context, r *catalog.Run, cleanup bool) (str
 	return lines.String(), nil
 }
 
+// shares returns a line for each shared disk of the groups that the run has moved so far: group, disk,
+// portal and target, with tabs between. A cleanup runs even if some cannot be found.
+func (w *work) shares(ctx context.Context, r *catalog.Run, cleanup bool) (string, error) {
+	site, ok := w.d.o.Site.(Sharer)
+	if !ok {
+		return "", nil
+	}
+	p, err := Stored(r.Text)
+	if err != nil {
+		return "", err
+	}
+	var lines strings.Builder
+	for _, s := range p.Steps(r.Kind, r.Direction) {
+		st := r.Step(s.Key)
+		if s.Type != catalog.TaskGroup || st == nil || st.State != catalog.TaskDone {
+			continue
+		}
+		m := moveOf(s, r)
+		m.Node = st.Node
+		shares, err := site.Shares(ctx, m)
+		if err != nil && !cleanup {
+			return "", err
+		}
+		for _, x := range shares {
+			fmt.Fprintf(&lines, "%s\t%s\t%s\t%s\n", s.Group.Name, x.Disk, x.Portal, x.Target)
+		}
+	}
+	return lines.String(), nil
+}
+
 // environ is what a script of the run is told. docs/guides/recovery-plans.md lists it.
-func environ(r *catalog.Run, s Step, attempt uint64, addresses string) ([]string, error) {
+func environ(r *catalog.Run, s Step, attempt uint64, addresses, shares string) ([]string, error) {
 	var exports strings.Builder
 	for i := range r.Steps {
 		if st := &r.Steps[i]; st.Type == catalog.TaskGroup && st.State == catalog.TaskDone {
 			exports.Write(st.Output)
 		}
 	}
-	if exports.Len() > maxExports {
-		return nil, &redoubt.Error{Op: "run the script of step", Object: s.Key, Err: fmt.Errorf("the list of exported disks (%d bytes) is too long for the script's environment: %w", exports.Len(), redoubt.ErrInvalid),
+	if size := max(exports.Len(), len(shares)); size > maxExports {
+		return nil, &redoubt.Error{Op: "run the script of step", Object: s.Key, Err: fmt.Errorf("the list of exported disks (%d bytes) is too long for the script's environment: %w", size, redoubt.ErrInvalid),
 			Hint: "split the plan, so that each part has fewer disks"}
 	}
 	if len(addresses) > maxExports {
@@ -94,6 +124,6 @@ func environ(r *catalog.Run, s Step, attempt uint64, addresses string) ([]string
 	return hook.Environ(
 		"REDOUBT_PLAN", r.Plan, "REDOUBT_RUN", r.ID(), "REDOUBT_STEP", s.Key, "REDOUBT_STAGE", s.Stage, "REDOUBT_ATTEMPT", strconv.FormatUint(attempt, 10),
 		"REDOUBT_KIND", r.Kind.String(), "REDOUBT_DIRECTION", r.Direction.String(), "REDOUBT_POINT", r.Point, "REDOUBT_NODE", s.Node,
-		"REDOUBT_EXPORTS", exports.String(), "REDOUBT_ADDRESSES", addresses,
+		"REDOUBT_EXPORTS", exports.String(), "REDOUBT_ADDRESSES", addresses, "REDOUBT_SHARES", shares,
 	), nil
 }

@@ -44,6 +44,19 @@ type Addresser interface {
 // Address is an IP address of a machine at home, and the one that its copy has in its place. They may be the same.
 type Address struct{ Old, New netip.Addr }
 
+// Sharer is a Site that shares disks over iSCSI. With any other Site, scripts get no shares.
+type Sharer interface {
+	// Shares returns those that work of the disks that a Move has opened, and an error if there may be others.
+	Shares(ctx context.Context, m Move) ([]Share, error)
+}
+
+// Share says where iSCSI initiators find a disk.
+type Share struct {
+	Disk   string
+	Portal string // HOST:PORT
+	Target string // the IQN
+}
+
 // Move is a group step.
 type Move struct {
 	Run       string // PLAN/NUMBER

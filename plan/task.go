@@ -186,7 +186,11 @@ func (w *work) script(ctx context.Context, s Step, r *catalog.Run, st *catalog.R
 	if err != nil {
 		return w.result(s, nil, Output{}, err), nil
 	}
-	env, err := environ(r, s, st.Attempt+1, addresses)
+	shares, err := w.shares(ctx, r, s.Undoing())
+	if err != nil {
+		return w.result(s, nil, Output{}, err), nil
+	}
+	env, err := environ(r, s, st.Attempt+1, addresses, shares)
 	if err != nil {
 		return w.result(s, nil, Output{}, err), nil
 	}

@@ -56,6 +56,11 @@ type Config struct {
 	// Relays take the deltas while one of them lives; they need Credentials. Nil: there are none.
 	Relays ship.Relays
 
+	// WithdrawShares is called before a group's writes are stopped or its export generation ends. It
+	// logs the group's iSCSI initiators out, describes them, and keeps them out until resume is called.
+	// It may be nil.
+	WithdrawShares func(redoubt.GroupID) (initiators []string, resume func())
+
 	// Tenant makes the Tenant of a group that is about to be opened. It may be nil.
 	Tenant func(redoubt.GroupID, Premises) Tenant
 	// CaptureProgress returns the result of Group.CaptureProgress on the host from which a group has moved here. It may be nil.

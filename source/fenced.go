@@ -27,6 +27,8 @@ func (m fenced) enter(w ship.Welcome) error {
 	if r.Mode != ModeWriter || w.Epoch <= r.Epoch {
 		return nil
 	}
+	_, resume := m.withdrawShares()
+	defer resume()
 	m.disks.SetReadOnly(redoubt.ErrFenced)
 	stop, stopped := m.authority.stopped()
 	fork, _ := w.Lineage.PartsFrom(r.Epoch)

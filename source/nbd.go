@@ -260,10 +260,15 @@ func (x *exports) era(r Role, d redoubt.DiskID) string {
 // new ones wait for change. The caller holds step.
 func (x *exports) renew(r Role, change func()) {
 	id := x.authority.identity()
-	x.server.Begin(func(export string) string {
+	era := func(export string) string {
 		d, _ := id.disk(export)
 		return x.era(r, d.ID)
-	}, change)
+	}
+	if slices.ContainsFunc(x.server.Exports(), func(e blockdev.Export) bool { return e.Era != era(e.Name) }) {
+		_, resume := x.withdrawShares()
+		defer resume()
+	}
+	x.server.Begin(era, change)
 }
 
 // reopen lets clients do what the role allows.

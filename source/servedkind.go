@@ -126,7 +126,12 @@ func (k *servedKind) stop(ctx context.Context, o *ship.JobOrder) (*ship.JobRepor
 	if err != nil {
 		return nil, err
 	}
+	initiators, resumeShares := sp.withdrawShares()
+	defer resumeShares() // Once the clients are stopped, that keeps the disks from being shared.
 	thawMounts, unflushed := sp.bookmarks.flusher.Flush(ctx, k.users(), k.group.settings().Hooks.Mounts...)
+	if k.group.settings().Hooks.Scripts == "" {
+		unflushed = append(unflushed, initiators...)
+	}
 	sp.mu.Lock()
 	sp.frozen = func() freeze.Report { thawMounts(); return thawHooks() }
 	sp.mu.Unlock()

@@ -36,6 +36,7 @@ PutPlan ValidatePlan ListPlans GetPlan DeletePlan PredictPlan StartPlan GetPlanR
 ResumePlanRun CleanupPlanRun RunPlanScript CheckPlanScripts
 ListSuspicions GetArchive SetArchive ArchivePoint RemoveArchive GetKeys InitKeys VerifyRecoveryKey
 ConnectVCenter DisconnectVCenter GetVCenter ForgetVCenterMatch ListVCenterMachines
+ShareDisk UnshareDisk CheckSharing
 GetSafeguards ListRequests ApproveRequest CancelRequest
 
 ProtectGroup {}

@@ -388,7 +388,7 @@ type Disk struct {
 	Uri            string                 `protobuf:"bytes,7,opt,name=uri,proto3" json:"uri,omitempty"`       // nbd+unix:///EXPORT?socket=SOCKET
 	ReadOnly       bool                   `protobuf:"varint,8,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	ReadOnlyReason string                 `protobuf:"bytes,9,opt,name=read_only_reason,json=readOnlyReason,proto3" json:"read_only_reason,omitempty"`
-	Clients        uint32                 `protobuf:"varint,10,opt,name=clients,proto3" json:"clients,omitempty"`                                     // connected NBD clients
+	Clients        uint32                 `protobuf:"varint,10,opt,name=clients,proto3" json:"clients,omitempty"`                                     // connected NBD clients, and iSCSI initiators that are logged in
 	Figures        *DiskFigures           `protobuf:"bytes,11,opt,name=figures,proto3" json:"figures,omitempty"`                                      // unset if the disk is not served here
 	RemoteUri      string                 `protobuf:"bytes,12,opt,name=remote_uri,json=remoteUri,proto3" json:"remote_uri,omitempty"`                 // nbds://HOST:PORT/EXPORT for clients with a certificate, or nbd:// on the loopback; empty: only the unix socket
 	Joining        *JoinProgress          `protobuf:"bytes,13,opt,name=joining,proto3" json:"joining,omitempty"`                                      // at the source: the disk is being added, and points do not have it yet; unset otherwise
@@ -398,6 +398,7 @@ type Disk struct {
 	UnknownClients uint32                 `protobuf:"varint,17,opt,name=unknown_clients,json=unknownClients,proto3" json:"unknown_clients,omitempty"` // those of clients whose program is not known, over TCP or from a container; in answers of ListExports
 	Devices        []string               `protobuf:"bytes,18,rep,name=devices,proto3" json:"devices,omitempty"`                                      // block devices and files of nbdfuse that may show the disk on a protected host; in answers of ListExports
 	Flushes        bool                   `protobuf:"varint,19,opt,name=flushes,proto3" json:"flushes,omitempty"`                                     // the daemon is new enough to flush mounted file systems before a move; in answers of ListExports
+	Share          *Share                 `protobuf:"bytes,20,opt,name=share,proto3" json:"share,omitempty"`                                          // unset unless these disks are shared over iSCSI
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -563,6 +564,13 @@ func (x *Disk) GetFlushes() bool {
 		return x.Flushes
 	}
 	return false
+}
+
+func (x *Disk) GetShare() *Share {
+	if x != nil {
+		return x.Share
+	}
+	return nil
 }
 
 type GetStatusRequest struct {
@@ -1038,6 +1046,7 @@ type Group struct {
 	VmFailback        *VMFailback            `protobuf:"bytes,300,opt,name=vm_failback,json=vmFailback,proto3" json:"vm_failback,omitempty"`     // at a target: the latest one, if any
 	VmwareGuest       bool                   `protobuf:"varint,301,opt,name=vmware_guest,json=vmwareGuest,proto3" json:"vmware_guest,omitempty"` // at a target: the group is a server that is matched to a VM of vCenter
 	Way               *Way                   `protobuf:"bytes,140,opt,name=way,proto3" json:"way,omitempty"`                                     // unset if its host names no relay, or does not write
+	Shares            []*Share               `protobuf:"bytes,310,rep,name=shares,proto3" json:"shares,omitempty"`                               // at a source: the host's; at a target: the site's
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1439,6 +1448,13 @@ func (x *Group) GetVmwareGuest() bool {
 func (x *Group) GetWay() *Way {
 	if x != nil {
 		return x.Way
+	}
+	return nil
+}
+
+func (x *Group) GetShares() []*Share {
+	if x != nil {
+		return x.Shares
 	}
 	return nil
 }
@@ -8015,6 +8031,7 @@ type FailbackResponse struct {
 	OutageMs      uint64                 `protobuf:"varint,6,opt,name=outage_ms,json=outageMs,proto3" json:"outage_ms,omitempty"` // as in Job
 	Writer        string                 `protobuf:"bytes,4,opt,name=writer,proto3" json:"writer,omitempty"`
 	Warnings      []string               `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"` // which disks were in use at the secondary
+	Shares        []*Share               `protobuf:"bytes,7,rep,name=shares,proto3" json:"shares,omitempty"`     // of the host, with their new targets
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8087,6 +8104,13 @@ func (x *FailbackResponse) GetWriter() string {
 func (x *FailbackResponse) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *FailbackResponse) GetShares() []*Share {
+	if x != nil {
+		return x.Shares
 	}
 	return nil
 }
@@ -9427,7 +9451,7 @@ var File_admin_v1_admin_proto protoreflect.FileDescriptor
 
 const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/requests.proto\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x18admin/v1/inventory.proto\x1a\x15admin/v1/doctor.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/events.proto\x1a\x15admin/v1/signin.proto\x1a\x1badmin/v1/sitesettings.proto\x1a\x13admin/v1/keys.proto\x1a\x13admin/v1/link.proto\x1a\x13admin/v1/lock.proto\x1a\x14admin/v1/relay.proto\x1a\x15admin/v1/report.proto\x1a\x16admin/v1/vcenter.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/runner.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x18admin/v1/suspicion.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\x1a\x14admin/v1/alert.proto\x1a\x16admin/v1/archive.proto\"2\n" +
+	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/requests.proto\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x18admin/v1/inventory.proto\x1a\x15admin/v1/doctor.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/events.proto\x1a\x15admin/v1/signin.proto\x1a\x1badmin/v1/sitesettings.proto\x1a\x13admin/v1/keys.proto\x1a\x13admin/v1/link.proto\x1a\x13admin/v1/lock.proto\x1a\x14admin/v1/relay.proto\x1a\x15admin/v1/report.proto\x1a\x16admin/v1/vcenter.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/runner.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x18admin/v1/suspicion.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\x1a\x14admin/v1/alert.proto\x1a\x16admin/v1/archive.proto\x1a\x14admin/v1/share.proto\"2\n" +
 	"\bPosition\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\"D\n" +
@@ -9448,7 +9472,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"latest_app\x18P \x01(\bH\x00R\tlatestApp\x12#\n" +
 	"\flatest_crash\x18Q \x01(\bH\x00R\vlatestCrash\x12\"\n" +
 	"\flatest_clean\x18\x82\x01 \x01(\bR\vlatestCleanB\x04\n" +
-	"\x02at\"\xb4\x04\n" +
+	"\x02at\"\xe3\x04\n" +
 	"\x04Disk\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -9470,7 +9494,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\bunfrozen\x18\x10 \x01(\bR\bunfrozen\x12'\n" +
 	"\x0funknown_clients\x18\x11 \x01(\rR\x0eunknownClients\x12\x18\n" +
 	"\adevices\x18\x12 \x03(\tR\adevices\x12\x18\n" +
-	"\aflushes\x18\x13 \x01(\bR\aflushes\"(\n" +
+	"\aflushes\x18\x13 \x01(\bR\aflushes\x12-\n" +
+	"\x05share\x18\x14 \x01(\v2\x17.redoubt.admin.v1.ShareR\x05share\"(\n" +
 	"\x10GetStatusRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\xe9\x02\n" +
 	"\x11GetStatusResponse\x12.\n" +
@@ -9502,7 +9527,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\vCertificate\x12\x16\n" +
 	"\x06holder\x18\x01 \x01(\tR\x06holder\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x124\n" +
-	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xd6\x12\n" +
+	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\x88\x13\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\tR\x04uuid\x12\x12\n" +
@@ -9568,7 +9593,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\vvm_failback\x18\xac\x02 \x01(\v2\x1c.redoubt.admin.v1.VMFailbackR\n" +
 	"vmFailback\x12\"\n" +
 	"\fvmware_guest\x18\xad\x02 \x01(\bR\vvmwareGuest\x12(\n" +
-	"\x03way\x18\x8c\x01 \x01(\v2\x15.redoubt.admin.v1.WayR\x03wayB\x0e\n" +
+	"\x03way\x18\x8c\x01 \x01(\v2\x15.redoubt.admin.v1.WayR\x03way\x120\n" +
+	"\x06shares\x18\xb6\x02 \x03(\v2\x17.redoubt.admin.v1.ShareR\x06sharesB\x0e\n" +
 	"\f_lag_secondsB\x15\n" +
 	"\x13_rpo_target_seconds\"\xc5\x02\n" +
 	"\x0fRetentionStatus\x12\x14\n" +
@@ -10190,14 +10216,15 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"sent_bytes\x18\x03 \x01(\x04R\tsentBytes\x12>\n" +
 	"\bfailback\x18\x04 \x01(\v2\".redoubt.admin.v1.FailbackResponseR\bfailback\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\xce\x01\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\xff\x01\n" +
 	"\x10FailbackResponse\x126\n" +
 	"\bposition\x18\x01 \x01(\v2\x1a.redoubt.admin.v1.PositionR\bposition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1b\n" +
 	"\tpaused_ms\x18\x03 \x01(\x04R\bpausedMs\x12\x1b\n" +
 	"\toutage_ms\x18\x06 \x01(\x04R\boutageMs\x12\x16\n" +
 	"\x06writer\x18\x04 \x01(\tR\x06writer\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\x89\x03\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12/\n" +
+	"\x06shares\x18\a \x03(\v2\x17.redoubt.admin.v1.ShareR\x06shares\"\x89\x03\n" +
 	"\x14CheckFailoverRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -10309,7 +10336,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x14\n" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
 	"\vdescription\x18\a \x01(\tR\vdescription\x12\x18\n" +
-	"\arequest\x18\b \x01(\tR\arequest2\xbdv\n" +
+	"\arequest\x18\b \x01(\tR\arequest2\xd3x\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -10431,7 +10458,10 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"ListChecks\x12#.redoubt.admin.v1.ListChecksRequest\x1a$.redoubt.admin.v1.ListChecksResponse\"\x03\x90\x02\x01\x12Q\n" +
 	"\bGrowDisk\x12!.redoubt.admin.v1.GrowDiskRequest\x1a\".redoubt.admin.v1.GrowDiskResponse\x12W\n" +
 	"\n" +
-	"RemoveDisk\x12#.redoubt.admin.v1.RemoveDiskRequest\x1a$.redoubt.admin.v1.RemoveDiskResponse\x12W\n" +
+	"RemoveDisk\x12#.redoubt.admin.v1.RemoveDiskRequest\x1a$.redoubt.admin.v1.RemoveDiskResponse\x12T\n" +
+	"\tShareDisk\x12\".redoubt.admin.v1.ShareDiskRequest\x1a#.redoubt.admin.v1.ShareDiskResponse\x12Z\n" +
+	"\vUnshareDisk\x12$.redoubt.admin.v1.UnshareDiskRequest\x1a%.redoubt.admin.v1.UnshareDiskResponse\x12b\n" +
+	"\fCheckSharing\x12%.redoubt.admin.v1.CheckSharingRequest\x1a&.redoubt.admin.v1.CheckSharingResponse\"\x03\x90\x02\x01\x12W\n" +
 	"\n" +
 	"SetMachine\x12#.redoubt.admin.v1.SetMachineRequest\x1a$.redoubt.admin.v1.SetMachineResponse\x12b\n" +
 	"\fProbeMachine\x12%.redoubt.admin.v1.ProbeMachineRequest\x1a&.redoubt.admin.v1.ProbeMachineResponse\"\x03\x90\x02\x01\x12b\n" +
@@ -10626,786 +10656,802 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	nil,                                  // 113: redoubt.admin.v1.LossReceipt.BranchWritesEntry
 	(*timestamppb.Timestamp)(nil),        // 114: google.protobuf.Timestamp
 	(*JoinProgress)(nil),                 // 115: redoubt.admin.v1.JoinProgress
-	(*Operation)(nil),                    // 116: redoubt.admin.v1.Operation
-	(*Relay)(nil),                        // 117: redoubt.admin.v1.Relay
-	(*Health)(nil),                       // 118: redoubt.admin.v1.Health
-	(*VerifyStatus)(nil),                 // 119: redoubt.admin.v1.VerifyStatus
-	(*Job)(nil),                          // 120: redoubt.admin.v1.Job
-	(*Placement)(nil),                    // 121: redoubt.admin.v1.Placement
-	(*Delays)(nil),                       // 122: redoubt.admin.v1.Delays
-	(*Standing)(nil),                     // 123: redoubt.admin.v1.Standing
-	(*Overflow)(nil),                     // 124: redoubt.admin.v1.Overflow
-	(*Gap)(nil),                          // 125: redoubt.admin.v1.Gap
-	(*BookmarkFigures)(nil),              // 126: redoubt.admin.v1.BookmarkFigures
-	(*Check)(nil),                        // 127: redoubt.admin.v1.Check
-	(*Machine)(nil),                      // 128: redoubt.admin.v1.Machine
-	(*Capture)(nil),                      // 129: redoubt.admin.v1.Capture
-	(*GroupArchive)(nil),                 // 130: redoubt.admin.v1.GroupArchive
-	(*Way)(nil),                          // 131: redoubt.admin.v1.Way
-	(*durationpb.Duration)(nil),          // 132: google.protobuf.Duration
-	(*RetentionLock)(nil),                // 133: redoubt.admin.v1.RetentionLock
-	(*Proof)(nil),                        // 134: redoubt.admin.v1.Proof
-	(*OverlaySpan)(nil),                  // 135: redoubt.admin.v1.OverlaySpan
-	(*Suspicion)(nil),                    // 136: redoubt.admin.v1.Suspicion
-	(*ArchivedPoint)(nil),                // 137: redoubt.admin.v1.ArchivedPoint
-	(*PointDisk)(nil),                    // 138: redoubt.admin.v1.PointDisk
-	(BookmarkKind)(0),                    // 139: redoubt.admin.v1.BookmarkKind
-	(*HookStep)(nil),                     // 140: redoubt.admin.v1.HookStep
-	(*HeldRequest)(nil),                  // 141: redoubt.admin.v1.HeldRequest
-	(*PowerOff)(nil),                     // 142: redoubt.admin.v1.PowerOff
-	(*OutageEstimate)(nil),               // 143: redoubt.admin.v1.OutageEstimate
-	(*GetLagHistoryRequest)(nil),         // 144: redoubt.admin.v1.GetLagHistoryRequest
-	(*GetReportRequest)(nil),             // 145: redoubt.admin.v1.GetReportRequest
-	(*GetTimelineRequest)(nil),           // 146: redoubt.admin.v1.GetTimelineRequest
-	(*ListSuspicionsRequest)(nil),        // 147: redoubt.admin.v1.ListSuspicionsRequest
-	(*CloseSuspicionRequest)(nil),        // 148: redoubt.admin.v1.CloseSuspicionRequest
-	(*ResolvePointRequest)(nil),          // 149: redoubt.admin.v1.ResolvePointRequest
-	(*ListFilesRequest)(nil),             // 150: redoubt.admin.v1.ListFilesRequest
-	(*ReadFileRequest)(nil),              // 151: redoubt.admin.v1.ReadFileRequest
-	(*ReadTreeRequest)(nil),              // 152: redoubt.admin.v1.ReadTreeRequest
-	(*ListFileVersionsRequest)(nil),      // 153: redoubt.admin.v1.ListFileVersionsRequest
-	(*RestoreFilesRequest)(nil),          // 154: redoubt.admin.v1.RestoreFilesRequest
-	(*ListEventsRequest)(nil),            // 155: redoubt.admin.v1.ListEventsRequest
-	(*VerifyEventsRequest)(nil),          // 156: redoubt.admin.v1.VerifyEventsRequest
-	(*AcceptEventsRequest)(nil),          // 157: redoubt.admin.v1.AcceptEventsRequest
-	(*ForwardEventsRequest)(nil),         // 158: redoubt.admin.v1.ForwardEventsRequest
-	(*GetEventForwardingRequest)(nil),    // 159: redoubt.admin.v1.GetEventForwardingRequest
-	(*StartMachineRequest)(nil),          // 160: redoubt.admin.v1.StartMachineRequest
-	(*GetPlacementRequest)(nil),          // 161: redoubt.admin.v1.GetPlacementRequest
-	(*GetScreenshotRequest)(nil),         // 162: redoubt.admin.v1.GetScreenshotRequest
-	(*MapMachinesRequest)(nil),           // 163: redoubt.admin.v1.MapMachinesRequest
-	(*ListMachineMappingsRequest)(nil),   // 164: redoubt.admin.v1.ListMachineMappingsRequest
-	(*CheckMachinesRequest)(nil),         // 165: redoubt.admin.v1.CheckMachinesRequest
-	(*AddBookmarkSetRequest)(nil),        // 166: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),               // 167: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),         // 168: redoubt.admin.v1.ListBookmarksRequest
-	(*LockRetentionRequest)(nil),         // 169: redoubt.admin.v1.LockRetentionRequest
-	(*UnlockRetentionRequest)(nil),       // 170: redoubt.admin.v1.UnlockRetentionRequest
-	(*GetLockSettingsRequest)(nil),       // 171: redoubt.admin.v1.GetLockSettingsRequest
-	(*SetLockSettingsRequest)(nil),       // 172: redoubt.admin.v1.SetLockSettingsRequest
-	(*GetSafeguardsRequest)(nil),         // 173: redoubt.admin.v1.GetSafeguardsRequest
-	(*SetSafeguardsRequest)(nil),         // 174: redoubt.admin.v1.SetSafeguardsRequest
-	(*ListRequestsRequest)(nil),          // 175: redoubt.admin.v1.ListRequestsRequest
-	(*ApproveRequestRequest)(nil),        // 176: redoubt.admin.v1.ApproveRequestRequest
-	(*CancelRequestRequest)(nil),         // 177: redoubt.admin.v1.CancelRequestRequest
-	(*ResynchroniseRequest)(nil),         // 178: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),               // 179: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),            // 180: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),             // 181: redoubt.admin.v1.ListLinksRequest
-	(*ListAlertsRequest)(nil),            // 182: redoubt.admin.v1.ListAlertsRequest
-	(*PutAlertChannelRequest)(nil),       // 183: redoubt.admin.v1.PutAlertChannelRequest
-	(*DeleteAlertChannelRequest)(nil),    // 184: redoubt.admin.v1.DeleteAlertChannelRequest
-	(*SetAlertTimingRequest)(nil),        // 185: redoubt.admin.v1.SetAlertTimingRequest
-	(*TestAlertsRequest)(nil),            // 186: redoubt.admin.v1.TestAlertsRequest
-	(*SetArchiveRequest)(nil),            // 187: redoubt.admin.v1.SetArchiveRequest
-	(*RemoveArchiveRequest)(nil),         // 188: redoubt.admin.v1.RemoveArchiveRequest
-	(*GetArchiveRequest)(nil),            // 189: redoubt.admin.v1.GetArchiveRequest
-	(*ArchivePointRequest)(nil),          // 190: redoubt.admin.v1.ArchivePointRequest
-	(*ConnectVCenterRequest)(nil),        // 191: redoubt.admin.v1.ConnectVCenterRequest
-	(*DisconnectVCenterRequest)(nil),     // 192: redoubt.admin.v1.DisconnectVCenterRequest
-	(*GetVCenterRequest)(nil),            // 193: redoubt.admin.v1.GetVCenterRequest
-	(*ForgetVCenterMatchRequest)(nil),    // 194: redoubt.admin.v1.ForgetVCenterMatchRequest
-	(*ListVCenterMachinesRequest)(nil),   // 195: redoubt.admin.v1.ListVCenterMachinesRequest
-	(*DropSpoolRequest)(nil),             // 196: redoubt.admin.v1.DropSpoolRequest
-	(*ExportSeedRequest)(nil),            // 197: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),            // 198: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),                // 199: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),             // 200: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),       // 201: redoubt.admin.v1.PlannedFailoverRequest
-	(*DiagnoseRequest)(nil),              // 202: redoubt.admin.v1.DiagnoseRequest
-	(*DismissChecklistItemRequest)(nil),  // 203: redoubt.admin.v1.DismissChecklistItemRequest
-	(*ListJobsRequest)(nil),              // 204: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),                // 205: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),             // 206: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),          // 207: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),            // 208: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),          // 209: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),            // 210: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),           // 211: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),        // 212: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),          // 213: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),           // 214: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),              // 215: redoubt.admin.v1.RunCheckRequest
-	(*BisectRequest)(nil),                // 216: redoubt.admin.v1.BisectRequest
-	(*ListChecksRequest)(nil),            // 217: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),              // 218: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),            // 219: redoubt.admin.v1.RemoveDiskRequest
-	(*SetMachineRequest)(nil),            // 220: redoubt.admin.v1.SetMachineRequest
-	(*ProbeMachineRequest)(nil),          // 221: redoubt.admin.v1.ProbeMachineRequest
-	(*ListMachinesRequest)(nil),          // 222: redoubt.admin.v1.ListMachinesRequest
-	(*ProtectMachineRequest)(nil),        // 223: redoubt.admin.v1.ProtectMachineRequest
-	(*ReleaseMachineRequest)(nil),        // 224: redoubt.admin.v1.ReleaseMachineRequest
-	(*ListHostDisksRequest)(nil),         // 225: redoubt.admin.v1.ListHostDisksRequest
-	(*CreateGroupRequest)(nil),           // 226: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),           // 227: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),           // 228: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),             // 229: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),           // 230: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),            // 231: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),           // 232: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),             // 233: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),           // 234: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                  // 235: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),            // 236: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),       // 237: redoubt.admin.v1.RotateAuthorityRequest
-	(*GetKeysRequest)(nil),               // 238: redoubt.admin.v1.GetKeysRequest
-	(*InitKeysRequest)(nil),              // 239: redoubt.admin.v1.InitKeysRequest
-	(*VerifyRecoveryKeyRequest)(nil),     // 240: redoubt.admin.v1.VerifyRecoveryKeyRequest
-	(*RotateKeysRequest)(nil),            // 241: redoubt.admin.v1.RotateKeysRequest
-	(*InviteToConsoleRequest)(nil),       // 242: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),      // 243: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*GetSiteSettingsRequest)(nil),       // 244: redoubt.admin.v1.GetSiteSettingsRequest
-	(*CheckSettingRequest)(nil),          // 245: redoubt.admin.v1.CheckSettingRequest
-	(*PutPolicyRequest)(nil),             // 246: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),         // 247: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),             // 248: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),          // 249: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),          // 250: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),         // 251: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),          // 252: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),             // 253: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),               // 254: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),          // 255: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),             // 256: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),               // 257: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),            // 258: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),             // 259: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),            // 260: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),       // 261: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),         // 262: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),         // 263: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),        // 264: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),           // 265: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),         // 266: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),      // 267: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),        // 268: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),            // 269: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),          // 270: redoubt.admin.v1.GetTimelineResponse
-	(*ListSuspicionsResponse)(nil),       // 271: redoubt.admin.v1.ListSuspicionsResponse
-	(*CloseSuspicionResponse)(nil),       // 272: redoubt.admin.v1.CloseSuspicionResponse
-	(*ResolvePointResponse)(nil),         // 273: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),            // 274: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),             // 275: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),     // 276: redoubt.admin.v1.ListFileVersionsResponse
-	(*RestoreFilesResponse)(nil),         // 277: redoubt.admin.v1.RestoreFilesResponse
-	(*ListEventsResponse)(nil),           // 278: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),         // 279: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),         // 280: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),        // 281: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),   // 282: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),         // 283: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),         // 284: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),        // 285: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),          // 286: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil),  // 287: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),        // 288: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),       // 289: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),              // 290: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),        // 291: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),        // 292: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),      // 293: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                 // 294: redoubt.admin.v1.LockSettings
-	(*GetSafeguardsResponse)(nil),        // 295: redoubt.admin.v1.GetSafeguardsResponse
-	(*SetSafeguardsResponse)(nil),        // 296: redoubt.admin.v1.SetSafeguardsResponse
-	(*ListRequestsResponse)(nil),         // 297: redoubt.admin.v1.ListRequestsResponse
-	(*ApproveRequestResponse)(nil),       // 298: redoubt.admin.v1.ApproveRequestResponse
-	(*CancelRequestResponse)(nil),        // 299: redoubt.admin.v1.CancelRequestResponse
-	(*ResynchroniseResponse)(nil),        // 300: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),              // 301: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),           // 302: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),            // 303: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),           // 304: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),      // 305: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),   // 306: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),       // 307: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),           // 308: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),           // 309: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),        // 310: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),           // 311: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),         // 312: redoubt.admin.v1.ArchivePointResponse
-	(*ConnectVCenterResponse)(nil),       // 313: redoubt.admin.v1.ConnectVCenterResponse
-	(*DisconnectVCenterResponse)(nil),    // 314: redoubt.admin.v1.DisconnectVCenterResponse
-	(*GetVCenterResponse)(nil),           // 315: redoubt.admin.v1.GetVCenterResponse
-	(*ForgetVCenterMatchResponse)(nil),   // 316: redoubt.admin.v1.ForgetVCenterMatchResponse
-	(*ListVCenterMachinesResponse)(nil),  // 317: redoubt.admin.v1.ListVCenterMachinesResponse
-	(*DropSpoolResponse)(nil),            // 318: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),           // 319: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),           // 320: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),               // 321: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),            // 322: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),      // 323: redoubt.admin.v1.PlannedFailoverResponse
-	(*DiagnoseResponse)(nil),             // 324: redoubt.admin.v1.DiagnoseResponse
-	(*DismissChecklistItemResponse)(nil), // 325: redoubt.admin.v1.DismissChecklistItemResponse
-	(*ListJobsResponse)(nil),             // 326: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),               // 327: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),            // 328: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),         // 329: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),           // 330: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),         // 331: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),           // 332: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),          // 333: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),       // 334: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),         // 335: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),          // 336: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),             // 337: redoubt.admin.v1.RunCheckResponse
-	(*BisectResponse)(nil),               // 338: redoubt.admin.v1.BisectResponse
-	(*ListChecksResponse)(nil),           // 339: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),             // 340: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),           // 341: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),           // 342: redoubt.admin.v1.SetMachineResponse
-	(*ProbeMachineResponse)(nil),         // 343: redoubt.admin.v1.ProbeMachineResponse
-	(*ListMachinesResponse)(nil),         // 344: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),       // 345: redoubt.admin.v1.ProtectMachineResponse
-	(*ListHostDisksResponse)(nil),        // 346: redoubt.admin.v1.ListHostDisksResponse
-	(*CreateGroupResponse)(nil),          // 347: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),          // 348: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),          // 349: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),            // 350: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),          // 351: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),           // 352: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),          // 353: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),            // 354: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                 // 355: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),      // 356: redoubt.admin.v1.RotateAuthorityResponse
-	(*GetKeysResponse)(nil),              // 357: redoubt.admin.v1.GetKeysResponse
-	(*InitKeysResponse)(nil),             // 358: redoubt.admin.v1.InitKeysResponse
-	(*VerifyRecoveryKeyResponse)(nil),    // 359: redoubt.admin.v1.VerifyRecoveryKeyResponse
-	(*RotateKeysResponse)(nil),           // 360: redoubt.admin.v1.RotateKeysResponse
-	(*InviteToConsoleResponse)(nil),      // 361: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),     // 362: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*GetSiteSettingsResponse)(nil),      // 363: redoubt.admin.v1.GetSiteSettingsResponse
-	(*CheckSettingResponse)(nil),         // 364: redoubt.admin.v1.CheckSettingResponse
-	(*PutPolicyResponse)(nil),            // 365: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),        // 366: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),            // 367: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),         // 368: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),         // 369: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),        // 370: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),         // 371: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),            // 372: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),              // 373: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),         // 374: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),            // 375: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),              // 376: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),           // 377: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),            // 378: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),           // 379: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),      // 380: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),        // 381: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),        // 382: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),       // 383: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),          // 384: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),        // 385: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),     // 386: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*Share)(nil),                        // 116: redoubt.admin.v1.Share
+	(*Operation)(nil),                    // 117: redoubt.admin.v1.Operation
+	(*Relay)(nil),                        // 118: redoubt.admin.v1.Relay
+	(*Health)(nil),                       // 119: redoubt.admin.v1.Health
+	(*VerifyStatus)(nil),                 // 120: redoubt.admin.v1.VerifyStatus
+	(*Job)(nil),                          // 121: redoubt.admin.v1.Job
+	(*Placement)(nil),                    // 122: redoubt.admin.v1.Placement
+	(*Delays)(nil),                       // 123: redoubt.admin.v1.Delays
+	(*Standing)(nil),                     // 124: redoubt.admin.v1.Standing
+	(*Overflow)(nil),                     // 125: redoubt.admin.v1.Overflow
+	(*Gap)(nil),                          // 126: redoubt.admin.v1.Gap
+	(*BookmarkFigures)(nil),              // 127: redoubt.admin.v1.BookmarkFigures
+	(*Check)(nil),                        // 128: redoubt.admin.v1.Check
+	(*Machine)(nil),                      // 129: redoubt.admin.v1.Machine
+	(*Capture)(nil),                      // 130: redoubt.admin.v1.Capture
+	(*GroupArchive)(nil),                 // 131: redoubt.admin.v1.GroupArchive
+	(*Way)(nil),                          // 132: redoubt.admin.v1.Way
+	(*durationpb.Duration)(nil),          // 133: google.protobuf.Duration
+	(*RetentionLock)(nil),                // 134: redoubt.admin.v1.RetentionLock
+	(*Proof)(nil),                        // 135: redoubt.admin.v1.Proof
+	(*OverlaySpan)(nil),                  // 136: redoubt.admin.v1.OverlaySpan
+	(*Suspicion)(nil),                    // 137: redoubt.admin.v1.Suspicion
+	(*ArchivedPoint)(nil),                // 138: redoubt.admin.v1.ArchivedPoint
+	(*PointDisk)(nil),                    // 139: redoubt.admin.v1.PointDisk
+	(BookmarkKind)(0),                    // 140: redoubt.admin.v1.BookmarkKind
+	(*HookStep)(nil),                     // 141: redoubt.admin.v1.HookStep
+	(*HeldRequest)(nil),                  // 142: redoubt.admin.v1.HeldRequest
+	(*PowerOff)(nil),                     // 143: redoubt.admin.v1.PowerOff
+	(*OutageEstimate)(nil),               // 144: redoubt.admin.v1.OutageEstimate
+	(*GetLagHistoryRequest)(nil),         // 145: redoubt.admin.v1.GetLagHistoryRequest
+	(*GetReportRequest)(nil),             // 146: redoubt.admin.v1.GetReportRequest
+	(*GetTimelineRequest)(nil),           // 147: redoubt.admin.v1.GetTimelineRequest
+	(*ListSuspicionsRequest)(nil),        // 148: redoubt.admin.v1.ListSuspicionsRequest
+	(*CloseSuspicionRequest)(nil),        // 149: redoubt.admin.v1.CloseSuspicionRequest
+	(*ResolvePointRequest)(nil),          // 150: redoubt.admin.v1.ResolvePointRequest
+	(*ListFilesRequest)(nil),             // 151: redoubt.admin.v1.ListFilesRequest
+	(*ReadFileRequest)(nil),              // 152: redoubt.admin.v1.ReadFileRequest
+	(*ReadTreeRequest)(nil),              // 153: redoubt.admin.v1.ReadTreeRequest
+	(*ListFileVersionsRequest)(nil),      // 154: redoubt.admin.v1.ListFileVersionsRequest
+	(*RestoreFilesRequest)(nil),          // 155: redoubt.admin.v1.RestoreFilesRequest
+	(*ListEventsRequest)(nil),            // 156: redoubt.admin.v1.ListEventsRequest
+	(*VerifyEventsRequest)(nil),          // 157: redoubt.admin.v1.VerifyEventsRequest
+	(*AcceptEventsRequest)(nil),          // 158: redoubt.admin.v1.AcceptEventsRequest
+	(*ForwardEventsRequest)(nil),         // 159: redoubt.admin.v1.ForwardEventsRequest
+	(*GetEventForwardingRequest)(nil),    // 160: redoubt.admin.v1.GetEventForwardingRequest
+	(*StartMachineRequest)(nil),          // 161: redoubt.admin.v1.StartMachineRequest
+	(*GetPlacementRequest)(nil),          // 162: redoubt.admin.v1.GetPlacementRequest
+	(*GetScreenshotRequest)(nil),         // 163: redoubt.admin.v1.GetScreenshotRequest
+	(*MapMachinesRequest)(nil),           // 164: redoubt.admin.v1.MapMachinesRequest
+	(*ListMachineMappingsRequest)(nil),   // 165: redoubt.admin.v1.ListMachineMappingsRequest
+	(*CheckMachinesRequest)(nil),         // 166: redoubt.admin.v1.CheckMachinesRequest
+	(*AddBookmarkSetRequest)(nil),        // 167: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),               // 168: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),         // 169: redoubt.admin.v1.ListBookmarksRequest
+	(*LockRetentionRequest)(nil),         // 170: redoubt.admin.v1.LockRetentionRequest
+	(*UnlockRetentionRequest)(nil),       // 171: redoubt.admin.v1.UnlockRetentionRequest
+	(*GetLockSettingsRequest)(nil),       // 172: redoubt.admin.v1.GetLockSettingsRequest
+	(*SetLockSettingsRequest)(nil),       // 173: redoubt.admin.v1.SetLockSettingsRequest
+	(*GetSafeguardsRequest)(nil),         // 174: redoubt.admin.v1.GetSafeguardsRequest
+	(*SetSafeguardsRequest)(nil),         // 175: redoubt.admin.v1.SetSafeguardsRequest
+	(*ListRequestsRequest)(nil),          // 176: redoubt.admin.v1.ListRequestsRequest
+	(*ApproveRequestRequest)(nil),        // 177: redoubt.admin.v1.ApproveRequestRequest
+	(*CancelRequestRequest)(nil),         // 178: redoubt.admin.v1.CancelRequestRequest
+	(*ResynchroniseRequest)(nil),         // 179: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),               // 180: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),            // 181: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),             // 182: redoubt.admin.v1.ListLinksRequest
+	(*ListAlertsRequest)(nil),            // 183: redoubt.admin.v1.ListAlertsRequest
+	(*PutAlertChannelRequest)(nil),       // 184: redoubt.admin.v1.PutAlertChannelRequest
+	(*DeleteAlertChannelRequest)(nil),    // 185: redoubt.admin.v1.DeleteAlertChannelRequest
+	(*SetAlertTimingRequest)(nil),        // 186: redoubt.admin.v1.SetAlertTimingRequest
+	(*TestAlertsRequest)(nil),            // 187: redoubt.admin.v1.TestAlertsRequest
+	(*SetArchiveRequest)(nil),            // 188: redoubt.admin.v1.SetArchiveRequest
+	(*RemoveArchiveRequest)(nil),         // 189: redoubt.admin.v1.RemoveArchiveRequest
+	(*GetArchiveRequest)(nil),            // 190: redoubt.admin.v1.GetArchiveRequest
+	(*ArchivePointRequest)(nil),          // 191: redoubt.admin.v1.ArchivePointRequest
+	(*ConnectVCenterRequest)(nil),        // 192: redoubt.admin.v1.ConnectVCenterRequest
+	(*DisconnectVCenterRequest)(nil),     // 193: redoubt.admin.v1.DisconnectVCenterRequest
+	(*GetVCenterRequest)(nil),            // 194: redoubt.admin.v1.GetVCenterRequest
+	(*ForgetVCenterMatchRequest)(nil),    // 195: redoubt.admin.v1.ForgetVCenterMatchRequest
+	(*ListVCenterMachinesRequest)(nil),   // 196: redoubt.admin.v1.ListVCenterMachinesRequest
+	(*DropSpoolRequest)(nil),             // 197: redoubt.admin.v1.DropSpoolRequest
+	(*ExportSeedRequest)(nil),            // 198: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),            // 199: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),                // 200: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),             // 201: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),       // 202: redoubt.admin.v1.PlannedFailoverRequest
+	(*DiagnoseRequest)(nil),              // 203: redoubt.admin.v1.DiagnoseRequest
+	(*DismissChecklistItemRequest)(nil),  // 204: redoubt.admin.v1.DismissChecklistItemRequest
+	(*ListJobsRequest)(nil),              // 205: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),                // 206: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),             // 207: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),          // 208: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),            // 209: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),          // 210: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),            // 211: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),           // 212: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),        // 213: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),          // 214: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),           // 215: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),              // 216: redoubt.admin.v1.RunCheckRequest
+	(*BisectRequest)(nil),                // 217: redoubt.admin.v1.BisectRequest
+	(*ListChecksRequest)(nil),            // 218: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),              // 219: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),            // 220: redoubt.admin.v1.RemoveDiskRequest
+	(*ShareDiskRequest)(nil),             // 221: redoubt.admin.v1.ShareDiskRequest
+	(*UnshareDiskRequest)(nil),           // 222: redoubt.admin.v1.UnshareDiskRequest
+	(*CheckSharingRequest)(nil),          // 223: redoubt.admin.v1.CheckSharingRequest
+	(*SetMachineRequest)(nil),            // 224: redoubt.admin.v1.SetMachineRequest
+	(*ProbeMachineRequest)(nil),          // 225: redoubt.admin.v1.ProbeMachineRequest
+	(*ListMachinesRequest)(nil),          // 226: redoubt.admin.v1.ListMachinesRequest
+	(*ProtectMachineRequest)(nil),        // 227: redoubt.admin.v1.ProtectMachineRequest
+	(*ReleaseMachineRequest)(nil),        // 228: redoubt.admin.v1.ReleaseMachineRequest
+	(*ListHostDisksRequest)(nil),         // 229: redoubt.admin.v1.ListHostDisksRequest
+	(*CreateGroupRequest)(nil),           // 230: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),           // 231: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),           // 232: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),             // 233: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),           // 234: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),            // 235: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),           // 236: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),             // 237: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),           // 238: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                  // 239: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),            // 240: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),       // 241: redoubt.admin.v1.RotateAuthorityRequest
+	(*GetKeysRequest)(nil),               // 242: redoubt.admin.v1.GetKeysRequest
+	(*InitKeysRequest)(nil),              // 243: redoubt.admin.v1.InitKeysRequest
+	(*VerifyRecoveryKeyRequest)(nil),     // 244: redoubt.admin.v1.VerifyRecoveryKeyRequest
+	(*RotateKeysRequest)(nil),            // 245: redoubt.admin.v1.RotateKeysRequest
+	(*InviteToConsoleRequest)(nil),       // 246: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),      // 247: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*GetSiteSettingsRequest)(nil),       // 248: redoubt.admin.v1.GetSiteSettingsRequest
+	(*CheckSettingRequest)(nil),          // 249: redoubt.admin.v1.CheckSettingRequest
+	(*PutPolicyRequest)(nil),             // 250: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),         // 251: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),             // 252: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),          // 253: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),          // 254: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),         // 255: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),          // 256: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),             // 257: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),               // 258: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),          // 259: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),             // 260: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),               // 261: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),            // 262: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),             // 263: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),            // 264: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),       // 265: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),         // 266: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),         // 267: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),        // 268: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),           // 269: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),         // 270: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),      // 271: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),        // 272: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),            // 273: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),          // 274: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),       // 275: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),       // 276: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),         // 277: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),            // 278: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),             // 279: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),     // 280: redoubt.admin.v1.ListFileVersionsResponse
+	(*RestoreFilesResponse)(nil),         // 281: redoubt.admin.v1.RestoreFilesResponse
+	(*ListEventsResponse)(nil),           // 282: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),         // 283: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),         // 284: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),        // 285: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),   // 286: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),         // 287: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),         // 288: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),        // 289: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),          // 290: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil),  // 291: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),        // 292: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),       // 293: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),              // 294: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),        // 295: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),        // 296: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),      // 297: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                 // 298: redoubt.admin.v1.LockSettings
+	(*GetSafeguardsResponse)(nil),        // 299: redoubt.admin.v1.GetSafeguardsResponse
+	(*SetSafeguardsResponse)(nil),        // 300: redoubt.admin.v1.SetSafeguardsResponse
+	(*ListRequestsResponse)(nil),         // 301: redoubt.admin.v1.ListRequestsResponse
+	(*ApproveRequestResponse)(nil),       // 302: redoubt.admin.v1.ApproveRequestResponse
+	(*CancelRequestResponse)(nil),        // 303: redoubt.admin.v1.CancelRequestResponse
+	(*ResynchroniseResponse)(nil),        // 304: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),              // 305: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),           // 306: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),            // 307: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),           // 308: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),      // 309: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),   // 310: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),       // 311: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),           // 312: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),           // 313: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),        // 314: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),           // 315: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),         // 316: redoubt.admin.v1.ArchivePointResponse
+	(*ConnectVCenterResponse)(nil),       // 317: redoubt.admin.v1.ConnectVCenterResponse
+	(*DisconnectVCenterResponse)(nil),    // 318: redoubt.admin.v1.DisconnectVCenterResponse
+	(*GetVCenterResponse)(nil),           // 319: redoubt.admin.v1.GetVCenterResponse
+	(*ForgetVCenterMatchResponse)(nil),   // 320: redoubt.admin.v1.ForgetVCenterMatchResponse
+	(*ListVCenterMachinesResponse)(nil),  // 321: redoubt.admin.v1.ListVCenterMachinesResponse
+	(*DropSpoolResponse)(nil),            // 322: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),           // 323: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),           // 324: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),               // 325: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),            // 326: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),      // 327: redoubt.admin.v1.PlannedFailoverResponse
+	(*DiagnoseResponse)(nil),             // 328: redoubt.admin.v1.DiagnoseResponse
+	(*DismissChecklistItemResponse)(nil), // 329: redoubt.admin.v1.DismissChecklistItemResponse
+	(*ListJobsResponse)(nil),             // 330: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),               // 331: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),            // 332: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),         // 333: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),           // 334: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),         // 335: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),           // 336: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),          // 337: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),       // 338: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),         // 339: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),          // 340: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),             // 341: redoubt.admin.v1.RunCheckResponse
+	(*BisectResponse)(nil),               // 342: redoubt.admin.v1.BisectResponse
+	(*ListChecksResponse)(nil),           // 343: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),             // 344: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),           // 345: redoubt.admin.v1.RemoveDiskResponse
+	(*ShareDiskResponse)(nil),            // 346: redoubt.admin.v1.ShareDiskResponse
+	(*UnshareDiskResponse)(nil),          // 347: redoubt.admin.v1.UnshareDiskResponse
+	(*CheckSharingResponse)(nil),         // 348: redoubt.admin.v1.CheckSharingResponse
+	(*SetMachineResponse)(nil),           // 349: redoubt.admin.v1.SetMachineResponse
+	(*ProbeMachineResponse)(nil),         // 350: redoubt.admin.v1.ProbeMachineResponse
+	(*ListMachinesResponse)(nil),         // 351: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),       // 352: redoubt.admin.v1.ProtectMachineResponse
+	(*ListHostDisksResponse)(nil),        // 353: redoubt.admin.v1.ListHostDisksResponse
+	(*CreateGroupResponse)(nil),          // 354: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),          // 355: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),          // 356: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),            // 357: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),          // 358: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 359: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),          // 360: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),            // 361: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                 // 362: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),      // 363: redoubt.admin.v1.RotateAuthorityResponse
+	(*GetKeysResponse)(nil),              // 364: redoubt.admin.v1.GetKeysResponse
+	(*InitKeysResponse)(nil),             // 365: redoubt.admin.v1.InitKeysResponse
+	(*VerifyRecoveryKeyResponse)(nil),    // 366: redoubt.admin.v1.VerifyRecoveryKeyResponse
+	(*RotateKeysResponse)(nil),           // 367: redoubt.admin.v1.RotateKeysResponse
+	(*InviteToConsoleResponse)(nil),      // 368: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),     // 369: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*GetSiteSettingsResponse)(nil),      // 370: redoubt.admin.v1.GetSiteSettingsResponse
+	(*CheckSettingResponse)(nil),         // 371: redoubt.admin.v1.CheckSettingResponse
+	(*PutPolicyResponse)(nil),            // 372: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),        // 373: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),            // 374: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),         // 375: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),         // 376: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),        // 377: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),         // 378: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),            // 379: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),              // 380: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),         // 381: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),            // 382: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),              // 383: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),           // 384: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),            // 385: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),           // 386: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),      // 387: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),        // 388: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),        // 389: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),       // 390: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),          // 391: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),        // 392: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),     // 393: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	114, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
 	0,   // 1: redoubt.admin.v1.PointSpec.position:type_name -> redoubt.admin.v1.Position
 	28,  // 2: redoubt.admin.v1.Disk.figures:type_name -> redoubt.admin.v1.DiskFigures
 	115, // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
-	9,   // 4: redoubt.admin.v1.GetStatusResponse.node:type_name -> redoubt.admin.v1.NodeInfo
-	11,  // 5: redoubt.admin.v1.GetStatusResponse.groups:type_name -> redoubt.admin.v1.Group
-	25,  // 6: redoubt.admin.v1.GetStatusResponse.cluster:type_name -> redoubt.admin.v1.ClusterNode
-	17,  // 7: redoubt.admin.v1.GetStatusResponse.healing:type_name -> redoubt.admin.v1.Healing
-	116, // 8: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
-	117, // 9: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
-	114, // 10: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
-	6,   // 11: redoubt.admin.v1.WatchSiteResponse.site:type_name -> redoubt.admin.v1.GetStatusResponse
-	11,  // 12: redoubt.admin.v1.WatchSiteResponse.groups:type_name -> redoubt.admin.v1.Group
-	114, // 13: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
-	114, // 14: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
-	118, // 15: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
-	10,  // 16: redoubt.admin.v1.NodeInfo.certificates:type_name -> redoubt.admin.v1.Certificate
-	114, // 17: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
-	1,   // 18: redoubt.admin.v1.Group.lineage:type_name -> redoubt.admin.v1.Fork
-	0,   // 19: redoubt.admin.v1.Group.head:type_name -> redoubt.admin.v1.Position
-	114, // 20: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
-	0,   // 21: redoubt.admin.v1.Group.committed:type_name -> redoubt.admin.v1.Position
-	114, // 22: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
-	13,  // 23: redoubt.admin.v1.Group.copy:type_name -> redoubt.admin.v1.CopyProgress
-	14,  // 24: redoubt.admin.v1.Group.journal:type_name -> redoubt.admin.v1.Journal
-	15,  // 25: redoubt.admin.v1.Group.link:type_name -> redoubt.admin.v1.Link
-	16,  // 26: redoubt.admin.v1.Group.redundancy:type_name -> redoubt.admin.v1.Redundancy
-	4,   // 27: redoubt.admin.v1.Group.disks:type_name -> redoubt.admin.v1.Disk
-	23,  // 28: redoubt.admin.v1.Group.promotion:type_name -> redoubt.admin.v1.Promotion
-	80,  // 29: redoubt.admin.v1.Group.production:type_name -> redoubt.admin.v1.Production
-	24,  // 30: redoubt.admin.v1.Group.reverse:type_name -> redoubt.admin.v1.Reverse
-	30,  // 31: redoubt.admin.v1.Group.figures:type_name -> redoubt.admin.v1.GroupFigures
-	12,  // 32: redoubt.admin.v1.Group.retention:type_name -> redoubt.admin.v1.RetentionStatus
-	119, // 33: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	120, // 34: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
-	118, // 35: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
-	121, // 36: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
-	122, // 37: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
-	123, // 38: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
-	124, // 39: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
-	125, // 40: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
-	126, // 41: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
-	127, // 42: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
-	128, // 43: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
-	129, // 44: redoubt.admin.v1.Group.capture:type_name -> redoubt.admin.v1.Capture
-	130, // 45: redoubt.admin.v1.Group.archive:type_name -> redoubt.admin.v1.GroupArchive
-	88,  // 46: redoubt.admin.v1.Group.vm_failback:type_name -> redoubt.admin.v1.VMFailback
-	131, // 47: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
-	132, // 48: redoubt.admin.v1.RetentionStatus.compaction_backlog:type_name -> google.protobuf.Duration
-	133, // 49: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
-	31,  // 50: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
-	114, // 51: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
-	33,  // 52: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
-	18,  // 53: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
-	19,  // 54: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
-	114, // 55: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
-	114, // 56: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
-	114, // 57: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
-	20,  // 58: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
-	20,  // 59: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
-	19,  // 60: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
-	18,  // 61: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
-	0,   // 62: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
-	114, // 63: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
-	114, // 64: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
-	114, // 65: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
-	114, // 66: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
-	0,   // 67: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
-	33,  // 68: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
-	134, // 69: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
-	114, // 70: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
-	27,  // 71: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
-	26,  // 72: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 73: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 74: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	29,  // 75: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
-	26,  // 76: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 77: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
-	26,  // 78: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
-	32,  // 79: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
-	34,  // 80: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
-	114, // 81: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
-	37,  // 82: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
-	37,  // 83: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
-	37,  // 84: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
-	40,  // 85: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	125, // 86: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
-	135, // 87: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
-	136, // 88: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
-	137, // 89: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
-	0,   // 90: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
-	114, // 91: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
-	114, // 92: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
-	138, // 93: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
-	139, // 94: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
-	0,   // 95: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
-	114, // 96: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
-	132, // 97: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
-	140, // 98: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
-	114, // 99: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
-	114, // 100: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
-	0,   // 101: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
-	114, // 102: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
-	114, // 103: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
-	114, // 104: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
-	41,  // 105: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
-	40,  // 106: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	132, // 107: redoubt.admin.v1.GetRetentionResponse.compaction_backlog:type_name -> google.protobuf.Duration
-	133, // 108: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
-	141, // 109: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
-	114, // 110: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
-	114, // 111: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
-	114, // 112: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
-	45,  // 113: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
-	45,  // 114: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
-	40,  // 115: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	114, // 116: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
-	141, // 117: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	3,   // 118: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	114, // 119: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
-	41,  // 120: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	141, // 121: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	141, // 122: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	3,   // 123: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	114, // 124: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
-	41,  // 125: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	114, // 126: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
-	61,  // 127: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
-	0,   // 128: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
-	114, // 129: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
-	4,   // 130: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
-	114, // 131: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
-	62,  // 132: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
-	121, // 133: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
-	3,   // 134: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	65,  // 135: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
-	66,  // 136: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
-	67,  // 137: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
-	0,   // 138: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
-	114, // 139: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
-	3,   // 140: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	61,  // 141: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	3,   // 142: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 143: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	61,  // 144: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	119, // 145: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	142, // 146: redoubt.admin.v1.UnplannedFailoverResponse.power_off:type_name -> redoubt.admin.v1.PowerOff
-	3,   // 147: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 148: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	61,  // 149: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
-	0,   // 150: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
-	61,  // 151: redoubt.admin.v1.MoveProductionResponse.export:type_name -> redoubt.admin.v1.Export
-	114, // 152: redoubt.admin.v1.Production.moved:type_name -> google.protobuf.Timestamp
-	0,   // 153: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
-	110, // 154: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
-	88,  // 155: redoubt.admin.v1.StartVMFailbackResponse.failback:type_name -> redoubt.admin.v1.VMFailback
-	92,  // 156: redoubt.admin.v1.VMFailback.result:type_name -> redoubt.admin.v1.FailbackResponse
-	132, // 157: redoubt.admin.v1.RollbackRequest.step_timeout:type_name -> google.protobuf.Duration
-	114, // 158: redoubt.admin.v1.RollbackResponse.time:type_name -> google.protobuf.Timestamp
-	92,  // 159: redoubt.admin.v1.RollbackResponse.failback:type_name -> redoubt.admin.v1.FailbackResponse
-	0,   // 160: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
-	3,   // 161: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	89,  // 162: redoubt.admin.v1.CheckFailoverResponse.vm:type_name -> redoubt.admin.v1.FailbackVM
-	95,  // 163: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
-	143, // 164: redoubt.admin.v1.CheckFailoverResponse.outage:type_name -> redoubt.admin.v1.OutageEstimate
-	25,  // 165: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 166: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 167: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 168: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	108, // 169: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
-	0,   // 170: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
-	114, // 171: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
-	0,   // 172: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
-	114, // 173: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
-	114, // 174: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
-	114, // 175: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
-	114, // 176: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
-	109, // 177: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
-	110, // 178: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
-	112, // 179: redoubt.admin.v1.LossReceipt.missing_disks:type_name -> redoubt.admin.v1.LossReceipt.MissingDisksEntry
-	113, // 180: redoubt.admin.v1.LossReceipt.branch_writes:type_name -> redoubt.admin.v1.LossReceipt.BranchWritesEntry
-	114, // 181: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
-	2,   // 182: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
-	2,   // 183: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
-	5,   // 184: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
-	35,  // 185: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
-	7,   // 186: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
-	144, // 187: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
-	145, // 188: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
-	146, // 189: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
-	147, // 190: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
-	148, // 191: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
-	149, // 192: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
-	150, // 193: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
-	151, // 194: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
-	152, // 195: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
-	153, // 196: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
-	154, // 197: redoubt.admin.v1.AdminService.RestoreFiles:input_type -> redoubt.admin.v1.RestoreFilesRequest
-	155, // 198: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
-	156, // 199: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
-	157, // 200: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
-	158, // 201: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
-	159, // 202: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
-	59,  // 203: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	106, // 204: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	160, // 205: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
-	161, // 206: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
-	162, // 207: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
-	163, // 208: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
-	164, // 209: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
-	165, // 210: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
-	38,  // 211: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	166, // 212: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	167, // 213: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	168, // 214: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	42,  // 215: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	44,  // 216: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	47,  // 217: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	169, // 218: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
-	170, // 219: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
-	171, // 220: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
-	172, // 221: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
-	49,  // 222: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	51,  // 223: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	53,  // 224: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	57,  // 225: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	55,  // 226: redoubt.admin.v1.AdminService.AcceptLoss:input_type -> redoubt.admin.v1.AcceptLossRequest
-	173, // 227: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
-	174, // 228: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
-	175, // 229: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
-	176, // 230: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
-	177, // 231: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
-	68,  // 232: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	70,  // 233: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	72,  // 234: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	74,  // 235: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	76,  // 236: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	78,  // 237: redoubt.admin.v1.AdminService.MoveProduction:input_type -> redoubt.admin.v1.MoveProductionRequest
-	81,  // 238: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	83,  // 239: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	21,  // 240: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	63,  // 241: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	178, // 242: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	179, // 243: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	180, // 244: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	181, // 245: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	182, // 246: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
-	183, // 247: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
-	184, // 248: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
-	185, // 249: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
-	186, // 250: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
-	187, // 251: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
-	188, // 252: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
-	189, // 253: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
-	190, // 254: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
-	191, // 255: redoubt.admin.v1.AdminService.ConnectVCenter:input_type -> redoubt.admin.v1.ConnectVCenterRequest
-	192, // 256: redoubt.admin.v1.AdminService.DisconnectVCenter:input_type -> redoubt.admin.v1.DisconnectVCenterRequest
-	193, // 257: redoubt.admin.v1.AdminService.GetVCenter:input_type -> redoubt.admin.v1.GetVCenterRequest
-	194, // 258: redoubt.admin.v1.AdminService.ForgetVCenterMatch:input_type -> redoubt.admin.v1.ForgetVCenterMatchRequest
-	195, // 259: redoubt.admin.v1.AdminService.ListVCenterMachines:input_type -> redoubt.admin.v1.ListVCenterMachinesRequest
-	196, // 260: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
-	197, // 261: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	198, // 262: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	199, // 263: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	200, // 264: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	85,  // 265: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	86,  // 266: redoubt.admin.v1.AdminService.StartVMFailback:input_type -> redoubt.admin.v1.StartVMFailbackRequest
-	90,  // 267: redoubt.admin.v1.AdminService.Rollback:input_type -> redoubt.admin.v1.RollbackRequest
-	201, // 268: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	93,  // 269: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
-	202, // 270: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
-	203, // 271: redoubt.admin.v1.AdminService.DismissChecklistItem:input_type -> redoubt.admin.v1.DismissChecklistItemRequest
-	96,  // 272: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
-	204, // 273: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	205, // 274: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	206, // 275: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	207, // 276: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	208, // 277: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	209, // 278: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	210, // 279: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	211, // 280: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	212, // 281: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	213, // 282: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	214, // 283: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	215, // 284: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	216, // 285: redoubt.admin.v1.AdminService.Bisect:input_type -> redoubt.admin.v1.BisectRequest
-	217, // 286: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	218, // 287: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	219, // 288: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	220, // 289: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	221, // 290: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
-	222, // 291: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
-	223, // 292: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	224, // 293: redoubt.admin.v1.AdminService.ReleaseMachine:input_type -> redoubt.admin.v1.ReleaseMachineRequest
-	225, // 294: redoubt.admin.v1.AdminService.ListHostDisks:input_type -> redoubt.admin.v1.ListHostDisksRequest
-	226, // 295: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	227, // 296: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	228, // 297: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	229, // 298: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	230, // 299: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	231, // 300: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	232, // 301: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	233, // 302: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	234, // 303: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	235, // 304: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	236, // 305: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	235, // 306: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	235, // 307: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	237, // 308: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	238, // 309: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
-	239, // 310: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
-	240, // 311: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
-	241, // 312: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
-	242, // 313: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	243, // 314: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	98,  // 315: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	100, // 316: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	102, // 317: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	104, // 318: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	244, // 319: redoubt.admin.v1.AdminService.GetSiteSettings:input_type -> redoubt.admin.v1.GetSiteSettingsRequest
-	245, // 320: redoubt.admin.v1.AdminService.CheckSetting:input_type -> redoubt.admin.v1.CheckSettingRequest
-	246, // 321: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	247, // 322: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	248, // 323: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	249, // 324: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	250, // 325: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	251, // 326: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	252, // 327: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	253, // 328: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	254, // 329: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	255, // 330: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	256, // 331: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	257, // 332: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	258, // 333: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	259, // 334: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	260, // 335: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	261, // 336: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	262, // 337: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	263, // 338: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	264, // 339: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	265, // 340: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	266, // 341: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	267, // 342: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 343: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 344: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 345: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	268, // 346: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	269, // 347: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	270, // 348: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	271, // 349: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
-	272, // 350: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
-	273, // 351: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	274, // 352: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	64,  // 353: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	275, // 354: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	276, // 355: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	277, // 356: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
-	278, // 357: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	279, // 358: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	280, // 359: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	281, // 360: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	282, // 361: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	60,  // 362: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	107, // 363: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	283, // 364: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	284, // 365: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	285, // 366: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	286, // 367: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	287, // 368: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	288, // 369: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 370: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	289, // 371: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	290, // 372: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	291, // 373: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 374: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 375: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 376: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	292, // 377: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	293, // 378: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	294, // 379: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	294, // 380: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	50,  // 381: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 382: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 383: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	58,  // 384: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	56,  // 385: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
-	295, // 386: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
-	296, // 387: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
-	297, // 388: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
-	298, // 389: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
-	299, // 390: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
-	69,  // 391: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	71,  // 392: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	73,  // 393: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	75,  // 394: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	77,  // 395: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	79,  // 396: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
-	82,  // 397: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	84,  // 398: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 399: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	64,  // 400: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	300, // 401: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	301, // 402: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	302, // 403: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	303, // 404: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	304, // 405: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	305, // 406: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	306, // 407: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	307, // 408: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	308, // 409: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	309, // 410: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	310, // 411: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	311, // 412: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	312, // 413: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	313, // 414: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
-	314, // 415: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
-	315, // 416: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
-	316, // 417: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
-	317, // 418: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
-	318, // 419: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	319, // 420: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	320, // 421: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	321, // 422: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	322, // 423: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	92,  // 424: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	87,  // 425: redoubt.admin.v1.AdminService.StartVMFailback:output_type -> redoubt.admin.v1.StartVMFailbackResponse
-	91,  // 426: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
-	323, // 427: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	94,  // 428: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	324, // 429: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	325, // 430: redoubt.admin.v1.AdminService.DismissChecklistItem:output_type -> redoubt.admin.v1.DismissChecklistItemResponse
-	97,  // 431: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	326, // 432: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	327, // 433: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	328, // 434: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	329, // 435: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	330, // 436: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	331, // 437: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	332, // 438: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	333, // 439: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	334, // 440: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	335, // 441: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	336, // 442: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	337, // 443: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	338, // 444: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
-	339, // 445: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	340, // 446: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	341, // 447: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	342, // 448: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	343, // 449: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
-	344, // 450: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	345, // 451: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	345, // 452: redoubt.admin.v1.AdminService.ReleaseMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	346, // 453: redoubt.admin.v1.AdminService.ListHostDisks:output_type -> redoubt.admin.v1.ListHostDisksResponse
-	347, // 454: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	348, // 455: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	349, // 456: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	350, // 457: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	351, // 458: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	352, // 459: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	353, // 460: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	354, // 461: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	355, // 462: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	355, // 463: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	355, // 464: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	355, // 465: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	355, // 466: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	356, // 467: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	357, // 468: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
-	358, // 469: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
-	359, // 470: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
-	360, // 471: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
-	361, // 472: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	362, // 473: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	99,  // 474: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	101, // 475: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	103, // 476: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	105, // 477: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	363, // 478: redoubt.admin.v1.AdminService.GetSiteSettings:output_type -> redoubt.admin.v1.GetSiteSettingsResponse
-	364, // 479: redoubt.admin.v1.AdminService.CheckSetting:output_type -> redoubt.admin.v1.CheckSettingResponse
-	365, // 480: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	366, // 481: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	367, // 482: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	368, // 483: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	369, // 484: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	370, // 485: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	371, // 486: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	372, // 487: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	373, // 488: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	374, // 489: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	375, // 490: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	376, // 491: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	377, // 492: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	378, // 493: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	379, // 494: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	380, // 495: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	381, // 496: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	382, // 497: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	383, // 498: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	384, // 499: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	385, // 500: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	386, // 501: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	343, // [343:502] is the sub-list for method output_type
-	184, // [184:343] is the sub-list for method input_type
-	184, // [184:184] is the sub-list for extension type_name
-	184, // [184:184] is the sub-list for extension extendee
-	0,   // [0:184] is the sub-list for field type_name
+	116, // 4: redoubt.admin.v1.Disk.share:type_name -> redoubt.admin.v1.Share
+	9,   // 5: redoubt.admin.v1.GetStatusResponse.node:type_name -> redoubt.admin.v1.NodeInfo
+	11,  // 6: redoubt.admin.v1.GetStatusResponse.groups:type_name -> redoubt.admin.v1.Group
+	25,  // 7: redoubt.admin.v1.GetStatusResponse.cluster:type_name -> redoubt.admin.v1.ClusterNode
+	17,  // 8: redoubt.admin.v1.GetStatusResponse.healing:type_name -> redoubt.admin.v1.Healing
+	117, // 9: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
+	118, // 10: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
+	114, // 11: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
+	6,   // 12: redoubt.admin.v1.WatchSiteResponse.site:type_name -> redoubt.admin.v1.GetStatusResponse
+	11,  // 13: redoubt.admin.v1.WatchSiteResponse.groups:type_name -> redoubt.admin.v1.Group
+	114, // 14: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
+	114, // 15: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
+	119, // 16: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
+	10,  // 17: redoubt.admin.v1.NodeInfo.certificates:type_name -> redoubt.admin.v1.Certificate
+	114, // 18: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	1,   // 19: redoubt.admin.v1.Group.lineage:type_name -> redoubt.admin.v1.Fork
+	0,   // 20: redoubt.admin.v1.Group.head:type_name -> redoubt.admin.v1.Position
+	114, // 21: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
+	0,   // 22: redoubt.admin.v1.Group.committed:type_name -> redoubt.admin.v1.Position
+	114, // 23: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
+	13,  // 24: redoubt.admin.v1.Group.copy:type_name -> redoubt.admin.v1.CopyProgress
+	14,  // 25: redoubt.admin.v1.Group.journal:type_name -> redoubt.admin.v1.Journal
+	15,  // 26: redoubt.admin.v1.Group.link:type_name -> redoubt.admin.v1.Link
+	16,  // 27: redoubt.admin.v1.Group.redundancy:type_name -> redoubt.admin.v1.Redundancy
+	4,   // 28: redoubt.admin.v1.Group.disks:type_name -> redoubt.admin.v1.Disk
+	23,  // 29: redoubt.admin.v1.Group.promotion:type_name -> redoubt.admin.v1.Promotion
+	80,  // 30: redoubt.admin.v1.Group.production:type_name -> redoubt.admin.v1.Production
+	24,  // 31: redoubt.admin.v1.Group.reverse:type_name -> redoubt.admin.v1.Reverse
+	30,  // 32: redoubt.admin.v1.Group.figures:type_name -> redoubt.admin.v1.GroupFigures
+	12,  // 33: redoubt.admin.v1.Group.retention:type_name -> redoubt.admin.v1.RetentionStatus
+	120, // 34: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	121, // 35: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
+	119, // 36: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
+	122, // 37: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
+	123, // 38: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
+	124, // 39: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
+	125, // 40: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
+	126, // 41: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
+	127, // 42: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
+	128, // 43: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
+	129, // 44: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
+	130, // 45: redoubt.admin.v1.Group.capture:type_name -> redoubt.admin.v1.Capture
+	131, // 46: redoubt.admin.v1.Group.archive:type_name -> redoubt.admin.v1.GroupArchive
+	88,  // 47: redoubt.admin.v1.Group.vm_failback:type_name -> redoubt.admin.v1.VMFailback
+	132, // 48: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
+	116, // 49: redoubt.admin.v1.Group.shares:type_name -> redoubt.admin.v1.Share
+	133, // 50: redoubt.admin.v1.RetentionStatus.compaction_backlog:type_name -> google.protobuf.Duration
+	134, // 51: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
+	31,  // 52: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
+	114, // 53: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
+	33,  // 54: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
+	18,  // 55: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
+	19,  // 56: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
+	114, // 57: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
+	114, // 58: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
+	114, // 59: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
+	20,  // 60: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
+	20,  // 61: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
+	19,  // 62: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
+	18,  // 63: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
+	0,   // 64: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
+	114, // 65: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
+	114, // 66: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
+	114, // 67: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
+	114, // 68: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
+	0,   // 69: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
+	33,  // 70: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
+	135, // 71: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
+	114, // 72: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
+	27,  // 73: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
+	26,  // 74: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 75: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 76: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	29,  // 77: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
+	26,  // 78: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 79: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
+	26,  // 80: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
+	32,  // 81: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
+	34,  // 82: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
+	114, // 83: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
+	37,  // 84: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
+	37,  // 85: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
+	37,  // 86: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
+	40,  // 87: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	126, // 88: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
+	136, // 89: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
+	137, // 90: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
+	138, // 91: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
+	0,   // 92: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
+	114, // 93: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
+	114, // 94: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
+	139, // 95: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
+	140, // 96: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
+	0,   // 97: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
+	114, // 98: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
+	133, // 99: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
+	141, // 100: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
+	114, // 101: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
+	114, // 102: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
+	0,   // 103: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
+	114, // 104: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
+	114, // 105: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
+	114, // 106: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
+	41,  // 107: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
+	40,  // 108: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	133, // 109: redoubt.admin.v1.GetRetentionResponse.compaction_backlog:type_name -> google.protobuf.Duration
+	134, // 110: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
+	142, // 111: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
+	114, // 112: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
+	114, // 113: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
+	114, // 114: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
+	45,  // 115: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
+	45,  // 116: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
+	40,  // 117: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	114, // 118: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
+	142, // 119: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	3,   // 120: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	114, // 121: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
+	41,  // 122: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	142, // 123: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	142, // 124: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	3,   // 125: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	114, // 126: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
+	41,  // 127: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	114, // 128: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
+	61,  // 129: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
+	0,   // 130: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
+	114, // 131: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
+	4,   // 132: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
+	114, // 133: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
+	62,  // 134: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
+	122, // 135: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
+	3,   // 136: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	65,  // 137: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
+	66,  // 138: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
+	67,  // 139: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
+	0,   // 140: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
+	114, // 141: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
+	3,   // 142: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	61,  // 143: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	3,   // 144: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 145: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	61,  // 146: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	120, // 147: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	143, // 148: redoubt.admin.v1.UnplannedFailoverResponse.power_off:type_name -> redoubt.admin.v1.PowerOff
+	3,   // 149: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 150: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	61,  // 151: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
+	0,   // 152: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
+	61,  // 153: redoubt.admin.v1.MoveProductionResponse.export:type_name -> redoubt.admin.v1.Export
+	114, // 154: redoubt.admin.v1.Production.moved:type_name -> google.protobuf.Timestamp
+	0,   // 155: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
+	110, // 156: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
+	88,  // 157: redoubt.admin.v1.StartVMFailbackResponse.failback:type_name -> redoubt.admin.v1.VMFailback
+	92,  // 158: redoubt.admin.v1.VMFailback.result:type_name -> redoubt.admin.v1.FailbackResponse
+	133, // 159: redoubt.admin.v1.RollbackRequest.step_timeout:type_name -> google.protobuf.Duration
+	114, // 160: redoubt.admin.v1.RollbackResponse.time:type_name -> google.protobuf.Timestamp
+	92,  // 161: redoubt.admin.v1.RollbackResponse.failback:type_name -> redoubt.admin.v1.FailbackResponse
+	0,   // 162: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
+	116, // 163: redoubt.admin.v1.FailbackResponse.shares:type_name -> redoubt.admin.v1.Share
+	3,   // 164: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	89,  // 165: redoubt.admin.v1.CheckFailoverResponse.vm:type_name -> redoubt.admin.v1.FailbackVM
+	95,  // 166: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
+	144, // 167: redoubt.admin.v1.CheckFailoverResponse.outage:type_name -> redoubt.admin.v1.OutageEstimate
+	25,  // 168: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 169: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 170: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 171: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	108, // 172: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
+	0,   // 173: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
+	114, // 174: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
+	0,   // 175: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
+	114, // 176: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
+	114, // 177: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
+	114, // 178: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
+	114, // 179: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
+	109, // 180: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
+	110, // 181: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
+	112, // 182: redoubt.admin.v1.LossReceipt.missing_disks:type_name -> redoubt.admin.v1.LossReceipt.MissingDisksEntry
+	113, // 183: redoubt.admin.v1.LossReceipt.branch_writes:type_name -> redoubt.admin.v1.LossReceipt.BranchWritesEntry
+	114, // 184: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
+	2,   // 185: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
+	2,   // 186: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
+	5,   // 187: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
+	35,  // 188: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
+	7,   // 189: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
+	145, // 190: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
+	146, // 191: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
+	147, // 192: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
+	148, // 193: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
+	149, // 194: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
+	150, // 195: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
+	151, // 196: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
+	152, // 197: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
+	153, // 198: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
+	154, // 199: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
+	155, // 200: redoubt.admin.v1.AdminService.RestoreFiles:input_type -> redoubt.admin.v1.RestoreFilesRequest
+	156, // 201: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
+	157, // 202: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
+	158, // 203: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
+	159, // 204: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
+	160, // 205: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
+	59,  // 206: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	106, // 207: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	161, // 208: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
+	162, // 209: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
+	163, // 210: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
+	164, // 211: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
+	165, // 212: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
+	166, // 213: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
+	38,  // 214: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	167, // 215: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	168, // 216: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	169, // 217: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	42,  // 218: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	44,  // 219: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	47,  // 220: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	170, // 221: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
+	171, // 222: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
+	172, // 223: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
+	173, // 224: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
+	49,  // 225: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	51,  // 226: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	53,  // 227: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	57,  // 228: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	55,  // 229: redoubt.admin.v1.AdminService.AcceptLoss:input_type -> redoubt.admin.v1.AcceptLossRequest
+	174, // 230: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
+	175, // 231: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
+	176, // 232: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
+	177, // 233: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
+	178, // 234: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
+	68,  // 235: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	70,  // 236: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	72,  // 237: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	74,  // 238: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	76,  // 239: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	78,  // 240: redoubt.admin.v1.AdminService.MoveProduction:input_type -> redoubt.admin.v1.MoveProductionRequest
+	81,  // 241: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	83,  // 242: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	21,  // 243: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	63,  // 244: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	179, // 245: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	180, // 246: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	181, // 247: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	182, // 248: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	183, // 249: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
+	184, // 250: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
+	185, // 251: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
+	186, // 252: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
+	187, // 253: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
+	188, // 254: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
+	189, // 255: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
+	190, // 256: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
+	191, // 257: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
+	192, // 258: redoubt.admin.v1.AdminService.ConnectVCenter:input_type -> redoubt.admin.v1.ConnectVCenterRequest
+	193, // 259: redoubt.admin.v1.AdminService.DisconnectVCenter:input_type -> redoubt.admin.v1.DisconnectVCenterRequest
+	194, // 260: redoubt.admin.v1.AdminService.GetVCenter:input_type -> redoubt.admin.v1.GetVCenterRequest
+	195, // 261: redoubt.admin.v1.AdminService.ForgetVCenterMatch:input_type -> redoubt.admin.v1.ForgetVCenterMatchRequest
+	196, // 262: redoubt.admin.v1.AdminService.ListVCenterMachines:input_type -> redoubt.admin.v1.ListVCenterMachinesRequest
+	197, // 263: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
+	198, // 264: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	199, // 265: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	200, // 266: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	201, // 267: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	85,  // 268: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	86,  // 269: redoubt.admin.v1.AdminService.StartVMFailback:input_type -> redoubt.admin.v1.StartVMFailbackRequest
+	90,  // 270: redoubt.admin.v1.AdminService.Rollback:input_type -> redoubt.admin.v1.RollbackRequest
+	202, // 271: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	93,  // 272: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
+	203, // 273: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
+	204, // 274: redoubt.admin.v1.AdminService.DismissChecklistItem:input_type -> redoubt.admin.v1.DismissChecklistItemRequest
+	96,  // 275: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
+	205, // 276: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	206, // 277: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	207, // 278: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	208, // 279: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	209, // 280: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	210, // 281: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	211, // 282: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	212, // 283: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	213, // 284: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	214, // 285: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	215, // 286: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	216, // 287: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	217, // 288: redoubt.admin.v1.AdminService.Bisect:input_type -> redoubt.admin.v1.BisectRequest
+	218, // 289: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	219, // 290: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	220, // 291: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	221, // 292: redoubt.admin.v1.AdminService.ShareDisk:input_type -> redoubt.admin.v1.ShareDiskRequest
+	222, // 293: redoubt.admin.v1.AdminService.UnshareDisk:input_type -> redoubt.admin.v1.UnshareDiskRequest
+	223, // 294: redoubt.admin.v1.AdminService.CheckSharing:input_type -> redoubt.admin.v1.CheckSharingRequest
+	224, // 295: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	225, // 296: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
+	226, // 297: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
+	227, // 298: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
+	228, // 299: redoubt.admin.v1.AdminService.ReleaseMachine:input_type -> redoubt.admin.v1.ReleaseMachineRequest
+	229, // 300: redoubt.admin.v1.AdminService.ListHostDisks:input_type -> redoubt.admin.v1.ListHostDisksRequest
+	230, // 301: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	231, // 302: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	232, // 303: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	233, // 304: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	234, // 305: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	235, // 306: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	236, // 307: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	237, // 308: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	238, // 309: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	239, // 310: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	240, // 311: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	239, // 312: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	239, // 313: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	241, // 314: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	242, // 315: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
+	243, // 316: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
+	244, // 317: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
+	245, // 318: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
+	246, // 319: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	247, // 320: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	98,  // 321: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	100, // 322: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	102, // 323: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	104, // 324: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	248, // 325: redoubt.admin.v1.AdminService.GetSiteSettings:input_type -> redoubt.admin.v1.GetSiteSettingsRequest
+	249, // 326: redoubt.admin.v1.AdminService.CheckSetting:input_type -> redoubt.admin.v1.CheckSettingRequest
+	250, // 327: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	251, // 328: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	252, // 329: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	253, // 330: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	254, // 331: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	255, // 332: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	256, // 333: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	257, // 334: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	258, // 335: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	259, // 336: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	260, // 337: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	261, // 338: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	262, // 339: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	263, // 340: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	264, // 341: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	265, // 342: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	266, // 343: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	267, // 344: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	268, // 345: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	269, // 346: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	270, // 347: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	271, // 348: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 349: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 350: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 351: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	272, // 352: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	273, // 353: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	274, // 354: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	275, // 355: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	276, // 356: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	277, // 357: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	278, // 358: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	64,  // 359: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	279, // 360: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	280, // 361: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	281, // 362: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
+	282, // 363: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	283, // 364: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	284, // 365: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	285, // 366: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	286, // 367: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	60,  // 368: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	107, // 369: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	287, // 370: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	288, // 371: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	289, // 372: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	290, // 373: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	291, // 374: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	292, // 375: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 376: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	293, // 377: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	294, // 378: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	295, // 379: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 380: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 381: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 382: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	296, // 383: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	297, // 384: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	298, // 385: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	298, // 386: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	50,  // 387: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 388: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 389: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	58,  // 390: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	56,  // 391: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
+	299, // 392: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
+	300, // 393: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
+	301, // 394: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
+	302, // 395: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
+	303, // 396: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
+	69,  // 397: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	71,  // 398: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	73,  // 399: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	75,  // 400: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	77,  // 401: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	79,  // 402: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
+	82,  // 403: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	84,  // 404: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 405: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	64,  // 406: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	304, // 407: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	305, // 408: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	306, // 409: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	307, // 410: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	308, // 411: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	309, // 412: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	310, // 413: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	311, // 414: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	312, // 415: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	313, // 416: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	314, // 417: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	315, // 418: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	316, // 419: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	317, // 420: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
+	318, // 421: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
+	319, // 422: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
+	320, // 423: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
+	321, // 424: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
+	322, // 425: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	323, // 426: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	324, // 427: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	325, // 428: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	326, // 429: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	92,  // 430: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	87,  // 431: redoubt.admin.v1.AdminService.StartVMFailback:output_type -> redoubt.admin.v1.StartVMFailbackResponse
+	91,  // 432: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
+	327, // 433: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	94,  // 434: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	328, // 435: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	329, // 436: redoubt.admin.v1.AdminService.DismissChecklistItem:output_type -> redoubt.admin.v1.DismissChecklistItemResponse
+	97,  // 437: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	330, // 438: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	331, // 439: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	332, // 440: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	333, // 441: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	334, // 442: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	335, // 443: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	336, // 444: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	337, // 445: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	338, // 446: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	339, // 447: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	340, // 448: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	341, // 449: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	342, // 450: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
+	343, // 451: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	344, // 452: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	345, // 453: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	346, // 454: redoubt.admin.v1.AdminService.ShareDisk:output_type -> redoubt.admin.v1.ShareDiskResponse
+	347, // 455: redoubt.admin.v1.AdminService.UnshareDisk:output_type -> redoubt.admin.v1.UnshareDiskResponse
+	348, // 456: redoubt.admin.v1.AdminService.CheckSharing:output_type -> redoubt.admin.v1.CheckSharingResponse
+	349, // 457: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	350, // 458: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
+	351, // 459: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	352, // 460: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	352, // 461: redoubt.admin.v1.AdminService.ReleaseMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	353, // 462: redoubt.admin.v1.AdminService.ListHostDisks:output_type -> redoubt.admin.v1.ListHostDisksResponse
+	354, // 463: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	355, // 464: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	356, // 465: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	357, // 466: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	358, // 467: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	359, // 468: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	360, // 469: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	361, // 470: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	362, // 471: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	362, // 472: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	362, // 473: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	362, // 474: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	362, // 475: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	363, // 476: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	364, // 477: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
+	365, // 478: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
+	366, // 479: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
+	367, // 480: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
+	368, // 481: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	369, // 482: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	99,  // 483: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	101, // 484: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	103, // 485: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	105, // 486: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	370, // 487: redoubt.admin.v1.AdminService.GetSiteSettings:output_type -> redoubt.admin.v1.GetSiteSettingsResponse
+	371, // 488: redoubt.admin.v1.AdminService.CheckSetting:output_type -> redoubt.admin.v1.CheckSettingResponse
+	372, // 489: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	373, // 490: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	374, // 491: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	375, // 492: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	376, // 493: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	377, // 494: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	378, // 495: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	379, // 496: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	380, // 497: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	381, // 498: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	382, // 499: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	383, // 500: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	384, // 501: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	385, // 502: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	386, // 503: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	387, // 504: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	388, // 505: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	389, // 506: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	390, // 507: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	391, // 508: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	392, // 509: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	393, // 510: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	349, // [349:511] is the sub-list for method output_type
+	187, // [187:349] is the sub-list for method input_type
+	187, // [187:187] is the sub-list for extension type_name
+	187, // [187:187] is the sub-list for extension extendee
+	0,   // [0:187] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_admin_proto_init() }
@@ -11446,6 +11492,7 @@ func file_admin_v1_admin_proto_init() {
 	file_admin_v1_check_proto_init()
 	file_admin_v1_alert_proto_init()
 	file_admin_v1_archive_proto_init()
+	file_admin_v1_share_proto_init()
 	file_admin_v1_admin_proto_msgTypes[3].OneofWrappers = []any{
 		(*PointSpec_Latest)(nil),
 		(*PointSpec_Time)(nil),

@@ -910,6 +910,7 @@ type PlannedFailoverResponse struct {
 	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`              // begun; GetJob tells how it goes on
 	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`    // which disks are in use at the source and frozen by nothing
 	Placement     *Placement             `protobuf:"bytes,10,opt,name=placement,proto3" json:"placement,omitempty"` // filled in by the command, which waits for it
+	Shares        []*Share               `protobuf:"bytes,310,rep,name=shares,proto3" json:"shares,omitempty"`      // of production; the command fills them in after waiting for the job
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -965,11 +966,18 @@ func (x *PlannedFailoverResponse) GetPlacement() *Placement {
 	return nil
 }
 
+func (x *PlannedFailoverResponse) GetShares() []*Share {
+	if x != nil {
+		return x.Shares
+	}
+	return nil
+}
+
 var File_admin_v1_job_proto protoreflect.FileDescriptor
 
 const file_admin_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x12admin/v1/job.proto\x12\x10redoubt.admin.v1\x1a\x15admin/v1/runner.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xae\x04\n" +
+	"\x12admin/v1/job.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/share.proto\x1a\x15admin/v1/runner.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xae\x04\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x12\n" +
@@ -1046,12 +1054,13 @@ const file_admin_v1_job_proto_rawDesc = "" +
 	"\ahydrate\x18\x04 \x01(\bR\ahydrate\x12\x1d\n" +
 	"\n" +
 	"no_machine\x18\n" +
-	" \x01(\bR\tnoMachine\"\x99\x01\n" +
+	" \x01(\bR\tnoMachine\"\xcb\x01\n" +
 	"\x17PlannedFailoverResponse\x12'\n" +
 	"\x03job\x18\x01 \x01(\v2\x15.redoubt.admin.v1.JobR\x03job\x12\x1a\n" +
 	"\bwarnings\x18\x02 \x03(\tR\bwarnings\x129\n" +
 	"\tplacement\x18\n" +
-	" \x01(\v2\x1b.redoubt.admin.v1.PlacementR\tplacementB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
+	" \x01(\v2\x1b.redoubt.admin.v1.PlacementR\tplacement\x120\n" +
+	"\x06shares\x18\xb6\x02 \x03(\v2\x17.redoubt.admin.v1.ShareR\x06sharesB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_admin_v1_job_proto_rawDescOnce sync.Once
@@ -1081,6 +1090,7 @@ var file_admin_v1_job_proto_goTypes = []any{
 	(*PlannedFailoverResponse)(nil), // 11: redoubt.admin.v1.PlannedFailoverResponse
 	(*timestamppb.Timestamp)(nil),   // 12: google.protobuf.Timestamp
 	(*Placement)(nil),               // 13: redoubt.admin.v1.Placement
+	(*Share)(nil),                   // 14: redoubt.admin.v1.Share
 }
 var file_admin_v1_job_proto_depIdxs = []int32{
 	12, // 0: redoubt.admin.v1.Job.began:type_name -> google.protobuf.Timestamp
@@ -1098,11 +1108,12 @@ var file_admin_v1_job_proto_depIdxs = []int32{
 	0,  // 12: redoubt.admin.v1.CancelJobResponse.job:type_name -> redoubt.admin.v1.Job
 	0,  // 13: redoubt.admin.v1.PlannedFailoverResponse.job:type_name -> redoubt.admin.v1.Job
 	13, // 14: redoubt.admin.v1.PlannedFailoverResponse.placement:type_name -> redoubt.admin.v1.Placement
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	14, // 15: redoubt.admin.v1.PlannedFailoverResponse.shares:type_name -> redoubt.admin.v1.Share
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_job_proto_init() }
@@ -1110,6 +1121,7 @@ func file_admin_v1_job_proto_init() {
 	if File_admin_v1_job_proto != nil {
 		return
 	}
+	file_admin_v1_share_proto_init()
 	file_admin_v1_runner_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -25,7 +25,7 @@ var (
 		"seed export", "server release", "vm protect", "vm release"}
 
 	// groupCommands go to the daemon that has the group in their first argument.
-	groupCommands = []string{"branch remove", "branch list", "config show", "disk attach", "disk list", "export", "export list", "failover receipt",
+	groupCommands = []string{"branch remove", "branch list", "config show", "disk attach", "disk list", "disk share", "disk unshare", "export", "export list", "failover receipt",
 		"group list", "group pause", "group protect", "group resume", "group show", "group unprotect", "policy explain", "repair",
 		"status", "verify", "vm list", "vm status"}
 

@@ -22,7 +22,7 @@ func diskCommand(a *app) *cobra.Command {
 		}),
 	}
 	list.Flags().StringVar(&host, "host", "", "list the disks of this `HOST` instead, with those that the site may protect")
-	return parent("disk", "list, add, attach, grow and remove disks", list, addDiskCommand(a), attachCommand(a), detachCommand(a), growCommand(a), removeDiskCommand(a))
+	return parent("disk", "list, add, attach, share, grow and remove disks", list, addDiskCommand(a), attachCommand(a), detachCommand(a), shareCommand(a), unshareCommand(a), growCommand(a), removeDiskCommand(a))
 }
 
 func printExportedDisks(w io.Writer, xs []*adminv1.Export) {

@@ -50,6 +50,9 @@ func printExports(w io.Writer, xs []*adminv1.Export) {
 		t.row(x.Id, x.Group, x.Kind, position(x.Position), stamp(x.Time), iec(x.OverlayBytes), local(x.Hydration), x.Node, x.Socket)
 	}
 	t.flush()
+	for _, x := range xs {
+		printShares(w, "iSCSI shares of "+x.Id, sharesOf(x))
+	}
 }
 
 // local says how much of an export needs no other node.
@@ -95,7 +98,9 @@ func printExport(w io.Writer, x *adminv1.Export) {
 	}
 	fields(w, "export", x.GetId(), "node", x.GetNode(), "socket", x.GetSocket())
 	printDisks(w, x.GetDisks())
-	if len(x.GetMountCommands()) > 0 {
+	if shares := sharesOf(x); len(shares) > 0 { // Mounting a disk that an initiator uses would damage it.
+		printConnect(w, shares...)
+	} else if len(x.GetMountCommands()) > 0 {
 		fmt.Fprintf(w, "\nto mount the disks, run this as root on %s:\n  %s\nto unmount them:\n  %s\n",
 			x.Node, strings.Join(x.MountCommands, "\n  "), strings.Join(x.UnmountCommands, "\n  "))
 	}

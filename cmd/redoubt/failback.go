@@ -38,6 +38,7 @@ failover lost. The site continues after Ctrl-C or the failure of a node; "redoub
 		func(w io.Writer, r *adminv1.FailbackResponse) {
 			label, down := downtime(r.PausedMs, r.OutageMs)
 			fmt.Fprintf(w, "%s accepts writes again from position %s, in epoch %d; %s %s\n", r.Writer, position(r.Position), r.Epoch, label, down)
+			printConnect(w, r.Shares...)
 		})
 	failBack := c.RunE
 	c.RunE = a.runE(func(c *cobra.Command, args []string) error {

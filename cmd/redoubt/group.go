@@ -63,6 +63,7 @@ func printGroup(w io.Writer, n *adminv1.NodeInfo, g *adminv1.Group) {
 		fmt.Fprintln(w)
 		printDisks(w, g.Disks)
 	}
+	printShares(w, "iSCSI shares", g.Shares)
 }
 
 func lineage(fs []*adminv1.Fork) string {

@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/share/sharing"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
@@ -64,12 +65,15 @@ Ctrl-C does not cancel the job: use "redoubt failover cancel".`,
 				if r.Placement == nil && l.failure != nil { // The failover was cancelled.
 					return l.failure
 				}
+				r.Shares = a.awaitShares(c.Context(), j.Group)
+				a.warn(sharing.Warnings(r.Shares))
+				r.Warnings = append(r.Warnings, sharing.Warnings(r.Shares)...)
 				if r.Placement != nil { // The outage has ended only now. The failover stands without the figure.
 					after, _ := ask(c.Context(), a, (*admin.Client).GetJob, &adminv1.GetJobRequest{Group: j.Group, Id: j.Id})
 					j.OutageMs = after.GetJob().GetOutageMs()
 				}
 			}
-			return l.end(a.show(r, func(w io.Writer) { a.printPlanned(c.Context(), w, j, r.Placement) }))
+			return l.end(a.show(r, func(w io.Writer) { a.printPlanned(c.Context(), w, j, r.Placement, r.Shares...) }))
 		}),
 	}
 	hydrateFlag(c, &hydrate)
@@ -83,7 +87,7 @@ Ctrl-C does not cancel the job: use "redoubt failover cancel".`,
 }
 
 // printPlanned says what came of it, and where the disks are.
-func (a *app) printPlanned(ctx context.Context, w io.Writer, j *adminv1.Job, machine *adminv1.Placement) {
+func (a *app) printPlanned(ctx context.Context, w io.Writer, j *adminv1.Job, machine *adminv1.Placement, shares ...*adminv1.Share) {
 	printJob(w, j)
 	if j.State != states.JobDone {
 		return
@@ -96,6 +100,7 @@ func (a *app) printPlanned(ctx context.Context, w io.Writer, j *adminv1.Job, mac
 	default:
 		fmt.Fprintf(w, "\nnode %s serves the disks; to see them, run redoubt export list %s on that node\n", j.Node, j.Group)
 		printPlacement(w, machine)
+		printConnect(w, shares...)
 	}
 	fmt.Fprintf(w, "\nnext: redoubt failover commit|change|cancel %s\nto commit and return to the host: redoubt failback %[1]s --all-steps\n", j.Group)
 }

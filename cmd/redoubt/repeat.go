@@ -18,7 +18,7 @@ import (
 var settingsCommands = []string{
 	"site init", "site apply", "site checklist", "site rotate", "join", "token create", "token remove", "key init", "key verify", "key rotate",
 	"protect", "group create", "group adopt", "group set", "group remove", "group pause", "group resume", "group protect", "group unprotect", "group forget",
-	"disk add", "disk grow", "disk remove", "disk attach", "disk detach",
+	"disk add", "disk grow", "disk remove", "disk attach", "disk detach", "disk share", "disk unshare",
 	"vm protect", "vm release", "vm map", "server protect", "server release",
 	"host install", "host approve", "host deny", "host label", "host rename", "host revoke", "host remove",
 	"node add", "node drain", "node replace", "node remove",

@@ -116,6 +116,7 @@ func (r *rollback) run(ctx context.Context) error {
 	out.Failback.Warnings = out.Warnings
 	return a.show(out.Failback, func(w io.Writer) {
 		fmt.Fprintf(w, "rolled %s back to recovery point %s (%s); sent %s; %s accepts writes again\n", id, r.point.Point, stamp(r.point.Time), iec(out.SentBytes), r.group.Source)
+		printConnect(w, out.Failback.Shares...)
 		fmt.Fprintf(w, "\nnext: attach the disks or start the VM on the host; redoubt branch list %s shows the replaced data\n", id)
 	})
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 	"github.com/redoubt-dr/redoubt/internal/relay"
 	"github.com/redoubt-dr/redoubt/internal/server/agent"
+	"github.com/redoubt-dr/redoubt/internal/share/sharing"
 	"github.com/redoubt-dr/redoubt/internal/site/calls"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/internal/vm/hostcluster"
@@ -47,6 +48,7 @@ type node struct {
 	groups  *groups.Registry    // nil without the role source
 	member  *hostcluster.Member // nil without that role
 	fence   *hostcluster.Fence  // nil without that role
+	shares  *sharing.Host       // nil without that role
 	agent   *agent.Host         // nil without the role source, or without Machine.Server
 	relay   *relay.Relay        // nil without that role
 	folders *archive.Helper     // nil if the daemon shares its process
@@ -149,6 +151,8 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 		undo.add(inBackground(n.groups.RunSync))
 		undo.add(inBackground(n.member.Run))
 		undo.add(inBackground(n.fence.Run))
+		undo.add(inBackground(n.shares.Run))
+		undo.add(inBackground(n.shares.FollowSite))
 	}
 	undo.add(exchangeReports(n, svc, src, tgt))
 	undo.add(keepEventLog(n, svc, tgt))
@@ -161,6 +165,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 		tgt.serveHosts(n)
 		undo.add(inBackground(tgt.archiver.Run))
 		undo.add(inBackground(tgt.guests.Run))
+		undo.add(inBackground(tgt.shares.Run))
 	}
 	undo.add(runMachines(n, tgt))
 	undo.add(serveShipping(n, sinks, svc))
@@ -285,10 +290,10 @@ func newService(n *node, src *sourceRole, tgt *targetRole) *service.Service {
 	}
 	var t *service.Target
 	if tgt != nil {
-		t = &service.Target{NewSite: tgt.newSite, Node: tgt.node, Keys: tgt.keys, Store: tgt.store, Exports: tgt.exports, Dispatcher: tgt.dispatcher, Checker: tgt.checker, Detector: tgt.detector, Archiver: tgt.archiver, Policies: tgt.policies, Settings: tgt.settingsReader(), Specs: tgt.specs, Guests: tgt.guests, Registrar: tgt.registrar, Ways: n.tunnels.target.Ways}
+		t = &service.Target{NewSite: tgt.newSite, Node: tgt.node, Keys: tgt.keys, Store: tgt.store, Exports: tgt.exports, Dispatcher: tgt.dispatcher, Checker: tgt.checker, Detector: tgt.detector, Archiver: tgt.archiver, Policies: tgt.policies, Settings: tgt.settingsReader(), Specs: tgt.specs, Guests: tgt.guests, Shares: tgt.shares, Registrar: tgt.registrar, Ways: n.tunnels.target.Ways}
 	}
 	s := service.New(service.Node{
-		Config: n.cfg, Groups: n.groups, Member: n.member, Relay: n.relay, Events: n.events,
+		Config: n.cfg, Groups: n.groups, Member: n.member, Shares: n.shares, Relay: n.relay, Events: n.events,
 		Name: n.cfg.Name, Roles: n.cfg.Roles(), Advertise: n.cfg.Advertise, Scripts: n.cfg.Scripts,
 		Started: n.started, Credentials: n.cred, Dial: n.machine.Dial, SiteWays: n.tunnels.source.SiteWays, Problems: n.machine.Problems, Logger: n.log,
 	}, host, t)

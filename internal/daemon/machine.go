@@ -27,7 +27,7 @@ import (
 )
 
 // Machine is what a daemon uses of the computer that it runs on, apart from the paths in
-// its configuration. All fields but Fstab, Tenant, Server, VCenter and Problems are required.
+// its configuration. All fields but Fstab, Tenant, Server, VCenter, ShareAgent and Problems are required.
 type Machine struct {
 	Dial        netmux.Way
 	ListenTCP   func(addr string) (net.Listener, error)
@@ -49,6 +49,8 @@ type Machine struct {
 	Server func(runDir string) agent.Computer
 	// VCenter replaces the client that runs redoubt-vcenter.
 	VCenter func(vcenter.Client) guests.API
+	// ShareAgent replaces the socket of the iSCSI agent.
+	ShareAgent string
 	// Problems lets a simulation add health reasons to a group, or to the daemon if the ID is empty.
 	Problems func(redoubt.GroupID) []health.Reason
 
@@ -64,6 +66,7 @@ func warnOfTestSwitches(log *slog.Logger) {
 		{crashpoint.EnvFile, "redoubtd will kill itself at the point that this file names"},
 		{crashpoint.EnvStop, "redoubtd will freeze at this point"},
 		{demoStateEnv, "redoubtd keeps its records of devices and groups in this directory, and uses small shard files"},
+		{shareAgentEnv, "redoubtd sends its iSCSI shares and their secrets to this socket"},
 	} {
 		if value := os.Getenv(s.variable); value != "" {
 			log.Warn("a test switch is set; do not use it in production", "variable", s.variable, "value", value, "effect", s.effect)
@@ -76,7 +79,7 @@ func thisMachine() Machine {
 	m := Machine{
 		Dial: netmux.Direct, ListenTCP: netmux.ListenTCP, ListenAdmin: admin.ListenUnix, ListenNBD: blockdev.ListenUnix,
 		Now: time.Now, Uptime: uptime.Now,
-		StateDir: groups.StateDir, Fstab: groups.Fstab, Server: agent.ThisComputer,
+		StateDir: groups.StateDir, Fstab: groups.Fstab, Server: agent.ThisComputer, ShareAgent: os.Getenv(shareAgentEnv),
 	}
 	// The daemons of "redoubt demo --console" keep everything in one directory, which may be in memory.
 	if dir := os.Getenv(demoStateEnv); dir != "" {

@@ -7,6 +7,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
+	"github.com/redoubt-dr/redoubt/internal/share/sharing"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/internal/vm/move"
 	"github.com/redoubt-dr/redoubt/source"
@@ -45,10 +46,13 @@ func openSource(n *node) (*sourceRole, error) {
 	policies := followPolicies(n, site)
 	sc.Dial = policies.onContact(sc.Dial)
 	sc.Relays = n.sourceRelays()
+	n.shares = sharing.NewHost(n.sharingOptions(sc.RunDir), site.Call)
+	sc.WithdrawShares = n.shares.Withdraw
 	registry, err := groups.Open(n.cfg, sc, policies.atStart())
 	if err != nil {
 		return nil, err
 	}
+	n.shares.Attach(registry.Host())
 	registry.UseSite(site.Call)
 	vms.Groups = registry
 	registry.UseVMs(vms)

@@ -23,6 +23,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/safeguard/detect"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/keyring"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
+	"github.com/redoubt-dr/redoubt/internal/share/sharing"
 	"github.com/redoubt-dr/redoubt/internal/site/groupspec"
 	"github.com/redoubt-dr/redoubt/internal/vcenter/guests"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
@@ -48,6 +49,7 @@ type targetRole struct {
 	archiver  *archiver.Archiver
 	specs     *groupspec.Site
 	guests    *guests.Site
+	shares    *sharing.Site
 	undo      cleanup
 
 	dispatcher *dispatch.Dispatcher
@@ -135,9 +137,11 @@ func openTarget(n *node) (t *targetRole, err error) {
 	t.undo.add(t.store.Close)
 	t.policies = t.newPolicies(n, policy)
 	t.dispatcher = t.newDispatcher(n)
+	runDir := filepath.Join(n.cfg.RunDir, "export")
+	t.shares = sharing.NewSite(n.sharingOptions(runDir), t.node, t.keys)
 	t.exports, err = export.Open(export.Options{
 		ID: id, Node: t.node, Store: t.store, Keys: t.keys, Machines: t.dispatcher, Boot: sysfs.BootID(),
-		Dir: filepath.Join(n.cfg.DataDir, "exports"), RunDir: filepath.Join(n.cfg.RunDir, "export"),
+		Dir: filepath.Join(n.cfg.DataDir, "exports"), RunDir: runDir, WithdrawShares: t.shares.Withdraw,
 		Hydrate: hydratePolicy(c.Hydrate), HydrateRate: int64(c.HydrateRate), Memory: int64(c.ProductionMemory), SiteFlush: t.siteFlush, DeletionDelay: t.deletionDelay,
 		DialTarget: n.dialOwner, DialSource: n.dialHost(netmux.ProtoShip),
 		DialCompare: n.dialHost(netmux.ProtoCompare), Relayed: n.relayed, DialNBD: n.dial(netmux.ProtoNBD, pki.RoleTarget),
@@ -151,6 +155,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	exports := t.exports // t is nil after an error
 	go n.report("forwarded NBD clients", func() error { return exports.ServeNBD(forwarded) })
 	t.dispatcher.Attach(t.exports)
+	t.shares.Attach(t.exports)
 	t.checker, err = openChecker(n, t)
 	if err != nil {
 		return t, err
@@ -162,6 +167,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	t.openGateway(n, t.lendShares(n))
 	home.ServeReports(t.hosts, t.node)
 	home.ServeMarks(t.hosts, t.node)
+	t.shares.Serve(t.hosts)
 	t.keepPolicies()
 	t.archiver = t.newArchiver(n)
 	t.guests = t.newGuests(n)

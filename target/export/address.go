@@ -141,6 +141,11 @@ func (ad *addresses) reroute(id redoubt.GroupID) error {
 	return nil
 }
 
+// GenerationStart returns the epoch of the last failover or takeover of a group that runs at this site.
+func GenerationStart(c *catalog.Catalog, g catalog.Group) redoubt.Epoch {
+	return generationStart(ServingOf(c, g), g.Epoch)
+}
+
 // generationStart returns the last epoch up to now that began with a failover or a takeover.
 func generationStart(s Serving, now redoubt.Epoch) redoubt.Epoch {
 	for _, c := range slices.Backward(s.Changes) {

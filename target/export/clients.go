@@ -90,18 +90,26 @@ func (p *production) pauseClients() (resume func()) {
 	}
 }
 
-// flushClients flushes and freezes the file systems on the disks until thawClients, on all nodes. It
-// describes the clients that it cannot flush.
+// flushClients flushes and freezes the file systems on the disks until thawClients, on all nodes, and
+// logs iSCSI initiators out. It describes the clients that it cannot flush.
 func (p *production) flushClients(ctx context.Context) []string {
 	p.thawClients()
 	if g := p.gateway(); g != nil {
+		initiators, resume := p.node.withdrawShares(p.Instance)
 		ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 		defer cancel()
 		thaw, unflushed := g.Flush(ctx, p.server)
-		p.thaw.Store(&thaw)
-		return unflushed
+		p.thaw.Store(new(func() { thaw(); resume() }))
+		return append(unflushed, initiators...)
 	}
 	return nil
+}
+
+func (nd *node) withdrawShares(in *Instance) (initiators []string, resume func()) {
+	if nd.o.WithdrawShares == nil {
+		return nil, func() {}
+	}
+	return nd.o.WithdrawShares(in)
 }
 
 func (p *production) thawClients() {

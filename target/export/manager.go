@@ -61,6 +61,9 @@ type Options struct {
 	Keys secret.GroupKeys
 
 	Machines Machines
+	// WithdrawShares is called before an instance's writes are stopped for good. It logs its iSCSI
+	// initiators out, describes them, and keeps them out until resume is called. It may be nil.
+	WithdrawShares func(*Instance) (initiators []string, resume func())
 
 	// SiteFlush reports whether the policy asks that a group's flushes survive the loss of its node. It may be nil.
 	SiteFlush func(catalog.Group) bool

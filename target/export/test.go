@@ -139,6 +139,8 @@ func (tf *testFailovers) Cleanup(id redoubt.GroupID, test string) (ids []string,
 	}
 	for _, in := range ended {
 		tf.removeMachine(in)
+		_, resume := tf.withdrawShares(in)
+		resume() // The test is no longer listed, so it is not shared again.
 		freed += in.Bytes()
 		err = errors.Join(err, in.close(), tf.drop(in.dir, in.Spec))
 		ids = append(ids, in.ID)

@@ -65,6 +65,7 @@ func (lc *lifecycle) storeLastWrites(ctx context.Context, id redoubt.GroupID) (r
 	if err != nil || p.disks.ReadOnly() != nil {
 		return func() {}
 	}
+	_, resumeShares := lc.withdrawShares(p.Instance)
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	head, err := p.freeze(ctx)
@@ -75,5 +76,6 @@ func (lc *lifecycle) storeLastWrites(ctx context.Context, id redoubt.GroupID) (r
 		if g, _ := lc.o.Node.Catalog().Group(id); g.Epoch == p.Epoch {
 			p.disks.SetReadOnly(nil)
 		}
+		resumeShares()
 	}
 }

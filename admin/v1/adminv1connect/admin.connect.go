@@ -320,6 +320,14 @@ const (
 	AdminServiceGrowDiskProcedure = "/redoubt.admin.v1.AdminService/GrowDisk"
 	// AdminServiceRemoveDiskProcedure is the fully-qualified name of the AdminService's RemoveDisk RPC.
 	AdminServiceRemoveDiskProcedure = "/redoubt.admin.v1.AdminService/RemoveDisk"
+	// AdminServiceShareDiskProcedure is the fully-qualified name of the AdminService's ShareDisk RPC.
+	AdminServiceShareDiskProcedure = "/redoubt.admin.v1.AdminService/ShareDisk"
+	// AdminServiceUnshareDiskProcedure is the fully-qualified name of the AdminService's UnshareDisk
+	// RPC.
+	AdminServiceUnshareDiskProcedure = "/redoubt.admin.v1.AdminService/UnshareDisk"
+	// AdminServiceCheckSharingProcedure is the fully-qualified name of the AdminService's CheckSharing
+	// RPC.
+	AdminServiceCheckSharingProcedure = "/redoubt.admin.v1.AdminService/CheckSharing"
 	// AdminServiceSetMachineProcedure is the fully-qualified name of the AdminService's SetMachine RPC.
 	AdminServiceSetMachineProcedure = "/redoubt.admin.v1.AdminService/SetMachine"
 	// AdminServiceProbeMachineProcedure is the fully-qualified name of the AdminService's ProbeMachine
@@ -684,6 +692,13 @@ type AdminServiceClient interface {
 	GrowDisk(context.Context, *v1.GrowDiskRequest) (*v1.GrowDiskResponse, error)
 	// RemoveDisk takes a disk out of its group, online; points of before keep it (source).
 	RemoveDisk(context.Context, *v1.RemoveDiskRequest) (*v1.RemoveDiskResponse, error)
+	// ShareDisk shares a disk over iSCSI, and returns when the share works. A node stores the settings
+	// for the whole site, which apply whenever the disk is in use there (source, local socket only; target).
+	ShareDisk(context.Context, *v1.ShareDiskRequest) (*v1.ShareDiskResponse, error)
+	// UnshareDisk undoes ShareDisk (source, local socket only; target).
+	UnshareDisk(context.Context, *v1.UnshareDiskRequest) (*v1.UnshareDiskResponse, error)
+	// CheckSharing fails if this computer could not share a disk over iSCSI.
+	CheckSharing(context.Context, *v1.CheckSharingRequest) (*v1.CheckSharingResponse, error)
 	// SetMachine says that a group is a virtual machine, or is none any more, and returns when its
 	// definition is written or withdrawn. It can be repeated (source, local socket only).
 	SetMachine(context.Context, *v1.SetMachineRequest) (*v1.SetMachineResponse, error)
@@ -1476,6 +1491,25 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("RemoveDisk")),
 			connect.WithClientOptions(opts...),
 		),
+		shareDisk: connect.NewClient[v1.ShareDiskRequest, v1.ShareDiskResponse](
+			httpClient,
+			baseURL+AdminServiceShareDiskProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ShareDisk")),
+			connect.WithClientOptions(opts...),
+		),
+		unshareDisk: connect.NewClient[v1.UnshareDiskRequest, v1.UnshareDiskResponse](
+			httpClient,
+			baseURL+AdminServiceUnshareDiskProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("UnshareDisk")),
+			connect.WithClientOptions(opts...),
+		),
+		checkSharing: connect.NewClient[v1.CheckSharingRequest, v1.CheckSharingResponse](
+			httpClient,
+			baseURL+AdminServiceCheckSharingProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("CheckSharing")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
 		setMachine: connect.NewClient[v1.SetMachineRequest, v1.SetMachineResponse](
 			httpClient,
 			baseURL+AdminServiceSetMachineProcedure,
@@ -1928,6 +1962,9 @@ type adminServiceClient struct {
 	listChecks           *connect.Client[v1.ListChecksRequest, v1.ListChecksResponse]
 	growDisk             *connect.Client[v1.GrowDiskRequest, v1.GrowDiskResponse]
 	removeDisk           *connect.Client[v1.RemoveDiskRequest, v1.RemoveDiskResponse]
+	shareDisk            *connect.Client[v1.ShareDiskRequest, v1.ShareDiskResponse]
+	unshareDisk          *connect.Client[v1.UnshareDiskRequest, v1.UnshareDiskResponse]
+	checkSharing         *connect.Client[v1.CheckSharingRequest, v1.CheckSharingResponse]
 	setMachine           *connect.Client[v1.SetMachineRequest, v1.SetMachineResponse]
 	probeMachine         *connect.Client[v1.ProbeMachineRequest, v1.ProbeMachineResponse]
 	listMachines         *connect.Client[v1.ListMachinesRequest, v1.ListMachinesResponse]
@@ -2897,6 +2934,33 @@ func (c *adminServiceClient) RemoveDisk(ctx context.Context, req *v1.RemoveDiskR
 	return nil, err
 }
 
+// ShareDisk calls redoubt.admin.v1.AdminService.ShareDisk.
+func (c *adminServiceClient) ShareDisk(ctx context.Context, req *v1.ShareDiskRequest) (*v1.ShareDiskResponse, error) {
+	response, err := c.shareDisk.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// UnshareDisk calls redoubt.admin.v1.AdminService.UnshareDisk.
+func (c *adminServiceClient) UnshareDisk(ctx context.Context, req *v1.UnshareDiskRequest) (*v1.UnshareDiskResponse, error) {
+	response, err := c.unshareDisk.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// CheckSharing calls redoubt.admin.v1.AdminService.CheckSharing.
+func (c *adminServiceClient) CheckSharing(ctx context.Context, req *v1.CheckSharingRequest) (*v1.CheckSharingResponse, error) {
+	response, err := c.checkSharing.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // SetMachine calls redoubt.admin.v1.AdminService.SetMachine.
 func (c *adminServiceClient) SetMachine(ctx context.Context, req *v1.SetMachineRequest) (*v1.SetMachineResponse, error) {
 	response, err := c.setMachine.CallUnary(ctx, connect.NewRequest(req))
@@ -3606,6 +3670,13 @@ type AdminServiceHandler interface {
 	GrowDisk(context.Context, *v1.GrowDiskRequest) (*v1.GrowDiskResponse, error)
 	// RemoveDisk takes a disk out of its group, online; points of before keep it (source).
 	RemoveDisk(context.Context, *v1.RemoveDiskRequest) (*v1.RemoveDiskResponse, error)
+	// ShareDisk shares a disk over iSCSI, and returns when the share works. A node stores the settings
+	// for the whole site, which apply whenever the disk is in use there (source, local socket only; target).
+	ShareDisk(context.Context, *v1.ShareDiskRequest) (*v1.ShareDiskResponse, error)
+	// UnshareDisk undoes ShareDisk (source, local socket only; target).
+	UnshareDisk(context.Context, *v1.UnshareDiskRequest) (*v1.UnshareDiskResponse, error)
+	// CheckSharing fails if this computer could not share a disk over iSCSI.
+	CheckSharing(context.Context, *v1.CheckSharingRequest) (*v1.CheckSharingResponse, error)
 	// SetMachine says that a group is a virtual machine, or is none any more, and returns when its
 	// definition is written or withdrawn. It can be repeated (source, local socket only).
 	SetMachine(context.Context, *v1.SetMachineRequest) (*v1.SetMachineResponse, error)
@@ -4394,6 +4465,25 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(adminServiceMethods.ByName("RemoveDisk")),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServiceShareDiskHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceShareDiskProcedure,
+		svc.ShareDisk,
+		connect.WithSchema(adminServiceMethods.ByName("ShareDisk")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceUnshareDiskHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceUnshareDiskProcedure,
+		svc.UnshareDisk,
+		connect.WithSchema(adminServiceMethods.ByName("UnshareDisk")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceCheckSharingHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceCheckSharingProcedure,
+		svc.CheckSharing,
+		connect.WithSchema(adminServiceMethods.ByName("CheckSharing")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
 	adminServiceSetMachineHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceSetMachineProcedure,
 		svc.SetMachine,
@@ -4948,6 +5038,12 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceGrowDiskHandler.ServeHTTP(w, r)
 		case AdminServiceRemoveDiskProcedure:
 			adminServiceRemoveDiskHandler.ServeHTTP(w, r)
+		case AdminServiceShareDiskProcedure:
+			adminServiceShareDiskHandler.ServeHTTP(w, r)
+		case AdminServiceUnshareDiskProcedure:
+			adminServiceUnshareDiskHandler.ServeHTTP(w, r)
+		case AdminServiceCheckSharingProcedure:
+			adminServiceCheckSharingHandler.ServeHTTP(w, r)
 		case AdminServiceSetMachineProcedure:
 			adminServiceSetMachineHandler.ServeHTTP(w, r)
 		case AdminServiceProbeMachineProcedure:
@@ -5483,6 +5579,18 @@ func (UnimplementedAdminServiceHandler) GrowDisk(context.Context, *v1.GrowDiskRe
 
 func (UnimplementedAdminServiceHandler) RemoveDisk(context.Context, *v1.RemoveDiskRequest) (*v1.RemoveDiskResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.RemoveDisk is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ShareDisk(context.Context, *v1.ShareDiskRequest) (*v1.ShareDiskResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ShareDisk is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) UnshareDisk(context.Context, *v1.UnshareDiskRequest) (*v1.UnshareDiskResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.UnshareDisk is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) CheckSharing(context.Context, *v1.CheckSharingRequest) (*v1.CheckSharingResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.CheckSharing is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) SetMachine(context.Context, *v1.SetMachineRequest) (*v1.SetMachineResponse, error) {

@@ -25,6 +25,7 @@ func (s Settings) Restore(ctx context.Context, site *Site, id secret.Identity, s
 			timeline.FormatSpan(s.Safeguards.Delay), cmp.Or(strings.Join(s.Safeguards.Approvers, ", "), "none")),
 		"certificates, scripts, configuration files, and the labels and settings of groups",
 		"pins, holds, event forwarding and the connection to vCenter",
+		"the initiators and secrets of iSCSI shares; see redoubt disk share",
 	}
 	if s.Links == nil {
 		manual = append(manual, "bandwidth limits and VM mappings, which an earlier version did not archive")

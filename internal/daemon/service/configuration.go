@@ -90,9 +90,14 @@ func (s *configuration) DeleteGroup(ctx context.Context, r *adminv1.DeleteGroupR
 	if r.GetHost() != "" {
 		err = siteRequest{s.node, "delete group", r.GetGroup()}.mayDelete(r.GetForce())
 	}
+	if err == nil && !r.GetForce() {
+		err = s.node.refuseShared("delete group", r.GetGroup(), "")
+	}
 	if err != nil {
 		return nil, err
 	}
+	_, resume := s.node.Shares.Withdraw(redoubt.GroupID(r.GetGroup()))
+	defer resume()
 	g, left, err := s.node.Groups.Delete(ctx, r.GetGroup(), caller(ctx), r.GetForce())
 	if err != nil {
 		return nil, err

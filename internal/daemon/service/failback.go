@@ -11,6 +11,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/restore/receipt"
+	"github.com/redoubt-dr/redoubt/internal/share/sharing"
 	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
@@ -58,12 +59,15 @@ func (s *failovers) Failback(ctx context.Context, r *adminv1.FailbackRequest) (*
 	if start {
 		warnings = append(warnings, s.restartWarnings(ctx, redoubt.GroupID(r.GetGroup()))...)
 	}
-	if err := s.hostServes(ctx, redoubt.GroupID(r.GetGroup())); err != nil {
+	disks, err := s.hostServes(ctx, redoubt.GroupID(r.GetGroup()))
+	if err != nil {
 		return nil, err
 	}
+	shares := s.awaitHostShares(ctx, redoubt.GroupID(r.GetGroup()), disks)
+	warnings = append(warnings, sharing.Warnings(shares)...)
 	j, _ := s.target.Node.Catalog().Job(redoubt.GroupID(r.GetGroup()), f.Job)
 	warnings = append(warnings, admin.UnflushedWarnings(target.Unflushed(s.target.Node.Catalog(), j))...)
-	return &adminv1.FailbackResponse{Warnings: warnings, Position: admin.FromPosition(f.Position), Epoch: uint64(f.Epoch),
+	return &adminv1.FailbackResponse{Warnings: warnings, Shares: shares, Position: admin.FromPosition(f.Position), Epoch: uint64(f.Epoch),
 		PausedMs: uint64(f.Paused.Milliseconds()), OutageMs: uint64(s.target.Dispatcher.Outage(j).Milliseconds()), Writer: f.Writer}, nil
 }
 
@@ -84,9 +88,8 @@ func (s *failovers) readAtHost(ctx context.Context, id redoubt.GroupID) ([]*admi
 
 // hostServes confirms, after a failback, that the host reads its disks and accepts writes. A failure
 // does not undo the failback, because a host that cannot be reached may already be writing.
-func (s *failovers) hostServes(ctx context.Context, id redoubt.GroupID) (err error) {
+func (s *failovers) hostServes(ctx context.Context, id redoubt.GroupID) (disks []*adminv1.Disk, err error) {
 	served := retryFor(ctx, reconnectWait, func() bool {
-		var disks []*adminv1.Disk
 		disks, err = s.readAtHost(ctx, id)
 		if i := slices.IndexFunc(disks, (*adminv1.Disk).GetReadOnly); i >= 0 {
 			err = fmt.Errorf("disk %s is read-only (%s): %w", disks[i].Name, disks[i].ReadOnlyReason, redoubt.ErrUnavailable)
@@ -94,9 +97,9 @@ func (s *failovers) hostServes(ctx context.Context, id redoubt.GroupID) (err err
 		return err == nil
 	})
 	if served {
-		return nil
+		return disks, nil
 	}
-	return &redoubt.Error{Op: "complete the failback of", Object: string(id), Err: fmt.Errorf("the group was returned to its host, but the host has not confirmed that it serves the disks: %w", err),
+	return nil, &redoubt.Error{Op: "complete the failback of", Object: string(id), Err: fmt.Errorf("the group was returned to its host, but the host has not confirmed that it serves the disks: %w", err),
 		Hint: "run redoubt status on the host; if it cannot serve the disks, redoubt failover unplanned " + string(id) + " opens them here again, with every write up to the failback"}
 }
 

@@ -69,7 +69,7 @@ func (s *failovers) UnplannedFailover(ctx context.Context, r *adminv1.UnplannedF
 		return nil, err
 	}
 	g, _ := s.target.Node.Catalog().Group(id)
-	warnings = slices.Concat(warnings, in.Warnings, s.target.contentWarnings(ctx, id, in.Point))
+	warnings = slices.Concat(warnings, in.Warnings, s.target.contentWarnings(ctx, id, in.Point), s.target.Shares.Await(ctx, in))
 	out := &adminv1.UnplannedFailoverResponse{Verify: s.lastVerified(g), Promotion: s.promotionOf(in), Export: s.exportInfo(in), TookMs: millis(start)}
 	if !r.GetNoPowerOff() {
 		out.PowerOff = s.target.Guests.PowerOffOriginal(ctx, id, caller(ctx))
@@ -155,8 +155,9 @@ func (s *failovers) ChangeRecoveryPoint(ctx context.Context, r *adminv1.ChangeRe
 	if err != nil {
 		return nil, err
 	}
+	unshared := s.target.Shares.Await(ctx, in)
 	return &adminv1.ChangeRecoveryPointResponse{Promotion: s.promotionOf(in), Export: s.exportInfo(in), TookMs: millis(start),
-		Warnings: slices.Concat(in.Warnings, s.target.contentWarnings(ctx, id, in.Point))}, nil
+		Warnings: slices.Concat(in.Warnings, s.target.contentWarnings(ctx, id, in.Point), unshared)}, nil
 }
 
 // CommitFailover confirms the failover, which can then no longer be cancelled.

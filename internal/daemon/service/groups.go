@@ -144,6 +144,9 @@ func (s *groups) RemoveDisk(ctx context.Context, r *adminv1.RemoveDiskRequest) (
 			return nil, err
 		}
 	}
+	if err := s.node.refuseShared("remove a disk from", r.GetGroup(), r.GetDisk()); err != nil {
+		return nil, err
+	}
 	var warnings []string
 	if g, err := s.source.Group(redoubt.GroupID(r.GetGroup())); err == nil && g.DiskInDoubt(r.GetDisk()) {
 		warnings = append(warnings, "the image of disk "+r.GetDisk()+" may not hold what its clients wrote: it was changed outside Redoubt, or differs from the secondary site. "+

@@ -296,7 +296,7 @@ func (p planSite) failback(ctx context.Context, m plan.Move) error {
 
 // confirmFailback checks the disks and the VM after a failback whose result the run has not received.
 func (p planSite) confirmFailback(ctx context.Context, m plan.Move, g catalog.Group) error {
-	if err := p.failovers.hostServes(ctx, g.ID); err != nil || m.NoMachine || !dispatch.IsMachine(g.Disks) {
+	if _, err := p.failovers.hostServes(ctx, g.ID); err != nil || m.NoMachine || !dispatch.IsMachine(g.Disks) {
 		return err
 	}
 	return p.failovers.confirmStart(ctx, g.ID, startCheck{mayStayOff: true})
@@ -309,10 +309,13 @@ func planDisks(x *adminv1.Export) (out []plan.Disk) {
 	return out
 }
 
-// ready returns the disks of an export when its machine, if it has one, is ready.
+// ready returns the disks of an export when its machine, if it has one, and its shares are ready.
 func (p planSite) ready(ctx context.Context, x *adminv1.Export) (_ []plan.Disk, err error) {
 	if x.GetPlacement() != nil {
 		_, err = p.target.Dispatcher.Await(ctx, redoubt.GroupID(x.Group), x.Id)
+	}
+	if err == nil {
+		err = p.awaitShares(ctx, x)
 	}
 	return planDisks(x), err
 }

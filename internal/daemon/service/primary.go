@@ -18,6 +18,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/relay/report"
 	"github.com/redoubt-dr/redoubt/internal/server"
 	"github.com/redoubt-dr/redoubt/internal/server/agent"
+	"github.com/redoubt-dr/redoubt/internal/share/sharing"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/ship"
@@ -42,6 +43,9 @@ func (s *primary) groups(want redoubt.GroupID) []*adminv1.Group {
 		if st := g.Status(); want == "" || st.ID == want {
 			group := s.group(st)
 			group.Machine = machineAtHome(g)
+			shares := s.node.Shares.Shares(g)
+			sharing.Apply(group.Disks, shares)
+			group.Shares = sharing.Messages(shares)
 			if group.Capture = home.CaptureOf(g, st, time.Now()); st.Role.Mode == source.ModeWriter {
 				noteScan(group.Capture, st.Delays.Scan)
 			}
@@ -255,6 +259,7 @@ func (s *primary) exports(want redoubt.GroupID) []*adminv1.Export {
 	if s.source == nil {
 		return nil
 	}
+	s.node.Shares.Refresh()
 	var out []*adminv1.Export
 	for _, g := range s.source.Groups() {
 		st := g.Status()
@@ -271,6 +276,7 @@ func (s *primary) exports(want redoubt.GroupID) []*adminv1.Export {
 				d.Devices = s.serverDevices(st.ID, d.Name)
 			}
 		}
+		sharing.Apply(disks, s.node.Shares.Shares(g))
 		out = append(out, &adminv1.Export{Id: string(st.ID), Group: string(st.ID), Kind: "production", Socket: st.Socket,
 			Disks: disks, Node: s.node.Name, Created: timestamppb.New(s.node.Started)})
 	}

@@ -56,7 +56,7 @@ func (c *guardedCall) withoutChange(ctx context.Context) (connect.AnyResponse, e
 	// For a caller on the network, the result would tell whether a guessed secret is right. It would
 	// also reset the errors of the channel or the archive.
 	peer, _ := admin.PeerFrom(ctx)
-	comparesSecrets := c.method == "PutAlertChannel" || c.method == "SetArchive"
+	comparesSecrets := c.method == "PutAlertChannel" || c.method == "SetArchive" || c.method == "ShareDisk" && c.request.(*adminv1.ShareDiskRequest).GetSecret() != ""
 	if !call.InCatalog || comparesSecrets && !peer.Local {
 		return nil, nil
 	}

@@ -48,5 +48,6 @@ var safeguards = map[string]safeguard{
 	"RotateKeys":           {guard: guardNewRecoveryKey},
 	"SetArchive":           {guard: guardSetArchive},
 	"ForwardEvents":        {guard: guardForwardEvents},
+	"ShareDisk":            {guard: guardShareDisk},
 	"PutAlertChannel":      {guard: guardPutAlertChannel},
 }

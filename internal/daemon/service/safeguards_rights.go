@@ -158,3 +158,8 @@ func guardSetArchive(ctx context.Context, c *guardedCall) (connect.AnyResponse, 
 	}
 	return c.approved(ctx, requests.Request{Summary: summary, Repeat: true})
 }
+
+func guardShareDisk(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
+	q := c.request.(*adminv1.ShareDiskRequest)
+	return c.approved(ctx, requests.Request{Summary: fmt.Sprintf("let iSCSI initiators read and write disk %.100q of group %s", q.GetDisk(), q.GetGroup()), Repeat: true})
+}

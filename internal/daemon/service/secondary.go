@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/server/register"
+	"github.com/redoubt-dr/redoubt/internal/share/sharing"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/target/export"
@@ -40,6 +41,9 @@ func (s *secondary) groups(want redoubt.GroupID) []*adminv1.Group {
 			group := s.group(g)
 			group.RpoTargetSeconds = secondsIfSet(rpoTarget(&g))
 			group.Archive = archived(&g)
+			shares := s.target.Shares.Shares(g)
+			sharing.Apply(group.Disks, shares)
+			group.Shares = sharing.Messages(shares)
 			if group.Machine == nil {
 				group.Machine = home.Reported(s.target.Node.Catalog(), group)
 			}
@@ -274,6 +278,7 @@ func (s *secondary) exports(want redoubt.GroupID) []*adminv1.Export {
 	if s.target == nil {
 		return nil
 	}
+	s.target.Shares.Refresh()
 	var out []*adminv1.Export
 	for _, in := range slices.Concat(s.target.Exports.Instances(), s.target.Exports.Copies()) {
 		if want == "" || in.Group == want {
@@ -294,6 +299,7 @@ func (s *secondary) exportInfo(in *export.Instance) *adminv1.Export {
 		d.Programs, d.Mounts, d.UnknownClients, d.Unfrozen = u.Programs, u.Mounts, uint32(u.Unknown), d.Clients > 0
 		d.Flushes = true
 	}
+	sharing.Apply(x.Disks, s.target.Shares.SharesOf(in))
 	addMountCommands(x)
 	if h, ok := in.Hydration(); ok {
 		x.Hydration = &adminv1.Hydration{DoneBytes: h.Done, TotalBytes: h.Total, Complete: h.Complete}

@@ -23,6 +23,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/relay/report"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/detect"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/keyring"
+	"github.com/redoubt-dr/redoubt/internal/share/sharing"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/internal/site/groupspec"
 	"github.com/redoubt-dr/redoubt/internal/site/health"
@@ -53,6 +54,7 @@ type Node struct {
 	Events *events.Recorder    // nil discards events
 	Groups *registry.Registry  // nil without the role source
 	Member *hostcluster.Member // nil without the role source
+	Shares *sharing.Host       // nil without the role source
 	Relay  *relay.Relay        // nil without that role
 
 	SiteWays func() netmux.Ways                    // to the nodes; only for the role source
@@ -88,6 +90,7 @@ type Target struct {
 	Settings *sitesettings.Reader
 	Specs    *groupspec.Site
 	Guests   *guests.Site
+	Shares   *sharing.Site
 }
 
 // roles is what the parts of a Service share that answer at both sites.
@@ -109,6 +112,7 @@ type Service struct {
 	*hypervisor
 	*inventory
 	*hostDisks
+	*shares
 	*diagnosis
 	*bookmarks
 	*points
@@ -175,6 +179,7 @@ func New(n Node, src Source, t *Target) *Service {
 		diagnosis:   &diagnosis{roles: both, status: st},
 		inventory:   &inventory{roles: both},
 		hostDisks:   &hostDisks{both},
+		shares:      &shares{roles: both, site: here},
 		bookmarks:   &bookmarks{both},
 		points:      ps,
 		files:       ps.files,

@@ -36,7 +36,8 @@ func (s *tests) TestFailover(ctx context.Context, r *adminv1.TestFailoverRequest
 	if err != nil {
 		return nil, err
 	}
-	out := &adminv1.TestFailoverResponse{Export: s.exportInfo(in), TookMs: millis(start), Warnings: s.target.testWarnings(ctx, in)}
+	unshared := s.target.Shares.Await(ctx, in)
+	out := &adminv1.TestFailoverResponse{Export: s.exportInfo(in), TookMs: millis(start), Warnings: append(s.target.testWarnings(ctx, in), unshared...)}
 	// The test of a VM passes only when it has booted, which the dispatcher records.
 	if !dispatch.IsMachine(in.Disks) && !r.GetAllowUnreadable() && s.target.showsSoundPoint(ctx, in) {
 		if err := checklist.NoteTest(ctx, s.target.Node, in.Group); err != nil {

@@ -103,6 +103,8 @@ var phrases = map[string]string{
 	"UnprotectGroup delete_points": "delete the recovery points of <group>, ending its protection[: {reason}]",
 	"GrowDisk":                     "enlarge the disk[ {disk}] of <group>",
 	"RemoveDisk":                   "remove the disk[ {disk}] from <group>",
+	"ShareDisk":                    "share the disk[ {disk}] of <group> over iSCSI",
+	"UnshareDisk":                  "stop sharing the disk[ {disk}] of <group> over iSCSI",
 	"SetLink":                      "set <bandwidth limit>",
 	"DeleteLink":                   "remove <bandwidth limit>",
 	"DropSpool":                    "remove the relay's spool of <group>[ by force{force}]",

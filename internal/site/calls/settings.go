@@ -5,7 +5,7 @@ var inCatalog = []string{
 	"SetRetention", "PinPoint", "UnpinPoint", "HoldPoint", "LockRetention", "UnlockRetention", "SetLockSettings",
 	"SetSafeguards", "CancelRequest", "ForwardEvents",
 	"PutPolicy", "DeletePolicy", "AcceptPolicy", "LabelHost", "PutPlan", "DeletePlan",
-	"SetLink", "DeleteLink", "MapMachines",
+	"SetLink", "DeleteLink", "MapMachines", "ShareDisk", "UnshareDisk",
 	"PutAlertChannel", "DeleteAlertChannel", "SetAlertTiming", "SetArchive", "RemoveArchive",
 	"ConnectVCenter", "DisconnectVCenter", "ForgetVCenterMatch",
 	"DeleteToken", "ApproveHost", "DenyHost", "RenameHost", "RevokeHost", "RemoveHost",

@@ -111,6 +111,10 @@ var table = map[string]Call{
 	"RemoveDisk": {By: host, Op: "remove a disk from", Safeguard: ActsOnHost, Command: "disk remove",
 		Variant: &Variant{When: namesHost, By: hostOrNode, Op: "remove a disk from", Forward: forward(ToNamedHost, client.RemoveDisk)}},
 
+	"ShareDisk":    {By: groupHostOrNode, Op: "share a disk of", Safeguard: NeedsApproval, Command: "disk share"},
+	"UnshareDisk":  {By: groupHostOrNode, Op: "stop sharing a disk of", Safeguard: Restricts, Command: "disk unshare"},
+	"CheckSharing": {By: node, Op: "check the iSCSI agent", Quorum: QuorumUnused},
+
 	"SetLink":    {By: node, Op: "set the bandwidth limit", Safeguard: Harmless, Object: "link", Command: "link set"},
 	"DeleteLink": {By: node, Op: "delete the bandwidth limit", Safeguard: Harmless, Object: "link", Command: "link remove"},
 	"ListLinks":  {By: node, Op: "list link limits"},

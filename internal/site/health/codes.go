@@ -530,6 +530,19 @@ var (
 		"this node would be unable to open its keys after a restart: {error}", "")
 )
 
+// Shares over iSCSI.
+var (
+	ShareFailed = define("share-failed", Warning, troubleshooting,
+		"the iSCSI share of disk {disk} does not work: {cause}", "")
+	TestShareFailed = ShareFailed.variant(Warning,
+		"the iSCSI share of disk {disk} of a test failover does not work: {cause}", "")
+	SharesUnreadable = ShareFailed.variant(Warning,
+		"no disk of the group is shared over iSCSI: {error}", "")
+	ShareNotAtSite = define("share-not-at-site", Warning, troubleshooting,
+		"disk {disk} would not be shared over iSCSI after a failover, because the secondary site has no initiators for it",
+		"on a node, run `redoubt disk share {group} {disk} --initiator IQN` with the name of the computer that takes over")
+)
+
 // NeededNodeHint says what to do about a silent node whose shards the others cannot rebuild.
 const NeededNodeHint = "start redoubtd on that node. If only its disk is left, read it with redoubt rescue. " +
 	"If it is lost for good, run `redoubt node remove NODE --force`, whose error message explains how to give up that data"

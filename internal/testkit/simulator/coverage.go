@@ -48,7 +48,7 @@ var commandsLeftOut = map[string][]string{
 	"needs a syslog server":                 {"events forward"},
 	"needs libvirt":                         {"vm hook", "vm map", "vm prepare-guest", "vm protect", "vm release", "vm start"},
 	"needs a script or libvirt":             {"check run", "check bisect"},
-	"needs the kernel's NBD driver":         {"disk attach", "disk detach"},
+	"needs the kernel's NBD driver":         {"disk attach", "disk detach", "disk share", "disk unshare"},
 	"needs systemd or ssh":                  {"site init", "join", "host install", "server check", "server protect", "server release", "server rescue-image"},
 	"starts processes of its own":           {"demo", "debug crashtest", "crashtest-worker"},
 	"is about people who use the console":   {"console", "console invite", "console sign-out"},

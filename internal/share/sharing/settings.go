@@ -1,0 +1,166 @@
+package sharing
+
+import (
+	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/share/agent"
+)
+
+const (
+	defaultPort   = 3260
+	maxInitiators = 64
+	// Windows accepts no other lengths of a CHAP secret.
+	minSecret, maxSecret = 12, 16
+
+	opShare   = "share disk"
+	opUnshare = "stop sharing disk"
+)
+
+// settings are what is stored about the share of one disk.
+type settings struct {
+	Disk         redoubt.DiskID `json:"disk"` // not the name, which a later disk may get
+	Name         string         `json:"name"`
+	Test         bool           `json:"test,omitempty"`
+	Initiators   []string       `json:"initiators"`
+	Secret       []byte         `json:"secret,omitempty"` // sealed at a site; empty without CHAP
+	WriteThrough bool           `json:"write_through,omitempty"`
+	// Portals are the addresses to listen on, by node. The key "" stands for all other nodes, or for the host.
+	Portals map[string]netip.AddrPort `json:"portals,omitempty"`
+	// Revision is when the settings were stored, in Unix nanoseconds. It shows which ones a portal has applied.
+	Revision int64 `json:"revision"`
+}
+
+func invalid(hint, format string, v ...any) error {
+	return &redoubt.Error{Op: opShare, Err: fmt.Errorf(format+": %w", append(v, redoubt.ErrInvalid)...), Hint: hint}
+}
+
+// parse checks a request, and returns its settings without the secret.
+func parse(r *adminv1.ShareDiskRequest, d redoubt.Disk) (*settings, error) {
+	s := &settings{Disk: d.ID, Name: d.Name, Test: r.GetTest(), WriteThrough: r.GetWriteThrough(), Portals: map[string]netip.AddrPort{}, Revision: time.Now().UnixNano()}
+	for _, name := range r.GetInitiators() {
+		name = strings.ToLower(name)
+		if err := agent.ValidInitiator(name); err != nil {
+			return nil, err
+		}
+		s.Initiators = append(s.Initiators, name)
+	}
+	s.Initiators = slices.Compact(slices.Sorted(slices.Values(s.Initiators)))
+	if n := len(s.Initiators); n == 0 || n > maxInitiators {
+		return nil, invalid("name each computer that may log in with --initiator", "a share needs 1 to %d initiators", maxInitiators)
+	}
+	switch secret := r.GetSecret(); {
+	case secret == "":
+	case r.GetNoChap():
+		return nil, invalid("give either --secret-file or --no-chap", "a share without CHAP has no secret")
+	case len(secret) < minSecret || len(secret) > maxSecret || agent.Secret(secret).Valid() != nil:
+		return nil, invalid("omit --secret-file to have a secret generated", "a CHAP secret must have %d to %d ASCII characters without spaces, and must not start with NULL", minSecret, maxSecret)
+	}
+	for _, text := range r.GetPortals() {
+		node, address, named := strings.Cut(text, "=")
+		if !named {
+			node, address = "", text
+		}
+		portal, err := netip.ParseAddrPort(address)
+		if err != nil {
+			ip, _ := netip.ParseAddr(address)
+			portal = netip.AddrPortFrom(ip, defaultPort)
+		}
+		if _, twice := s.Portals[node]; twice || !portal.IsValid() || portal.Port() == 0 || portal.Addr().Zone() != "" {
+			return nil, invalid("give each computer at most one portal, such as 192.0.2.1 or 192.0.2.1:3260", "cannot use the portal %.100q", text)
+		}
+		s.Portals[node] = portal
+	}
+	return s, nil
+}
+
+// chooseSecret returns the secret that a request leads to, and whether it was generated.
+func chooseSecret(r *adminv1.ShareDiskRequest, present string) (secret string, generated bool) {
+	if r.GetNoChap() {
+		return "", false
+	}
+	secret = cmp.Or(r.GetSecret(), present)
+	for agent.Secret(secret).Valid() != nil {
+		secret, generated = rand.Text()[:maxSecret], true // 80 bits
+	}
+	return secret, generated
+}
+
+// sameAs compares everything but the secret, whose sealed form is never the same twice.
+func (s *settings) sameAs(old *settings) bool {
+	return old != nil && slices.Equal(s.Initiators, old.Initiators) && s.WriteThrough == old.WriteThrough && maps.Equal(s.Portals, old.Portals)
+}
+
+// portal returns where a computer listens, and the address that initiators are given. advertise is
+// the HOST:PORT at which other daemons reach that computer.
+func (s *settings) portal(node, advertise string) (listen netip.AddrPort, address string) {
+	host, _, _ := net.SplitHostPort(advertise)
+	all := netip.IPv4Unspecified()
+	if strings.Contains(host, ":") {
+		all = netip.IPv6Unspecified()
+	}
+	listen = cmp.Or(s.Portals[node], s.Portals[""], netip.AddrPortFrom(all, defaultPort))
+	if !listen.Addr().IsUnspecified() {
+		return listen, listen.String()
+	}
+	return listen, net.JoinHostPort(cmp.Or(host, node), strconv.Itoa(int(listen.Port())))
+}
+
+// settingsList has the shares of one group.
+type settingsList []*settings
+
+func (l settingsList) find(disk redoubt.DiskID, test bool) *settings {
+	for _, s := range l {
+		if s.Disk == disk && s.Test == test {
+			return s
+		}
+	}
+	return nil
+}
+
+// named returns the newest settings for a disk of this name, which may have left its group.
+func (l settingsList) named(name string, test bool) *settings {
+	for _, s := range slices.Backward(l) {
+		if s.Name == name && s.Test == test {
+			return s
+		}
+	}
+	return nil
+}
+
+// replace returns a copy of the list with next in the place of old. Either may be nil.
+func (l settingsList) replace(old, next *settings) settingsList {
+	key := cmp.Or(old, next)
+	l = slices.DeleteFunc(slices.Clone(l), func(s *settings) bool { return s.Disk == key.Disk && s.Test == key.Test })
+	if next != nil {
+		l = append(l, next)
+	}
+	slices.SortStableFunc(l, func(a, b *settings) int { return cmp.Compare(a.Disk, b.Disk) })
+	return l
+}
+
+// identity returns the target's name and the serial number for one generation of a disk. Initiators
+// store both, so the result for the same arguments must never change.
+func identity(group redoubt.GroupID, uuid, disk, generation string) (target, serial string) {
+	sum := sha256.Sum256(fmt.Appendf(nil, "redoubt share 1\x00%s\x00%s\x00%s", uuid, disk, generation))
+	serial = hex.EncodeToString(sum[:16])
+	readable := strings.Map(func(r rune) rune {
+		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || r == '.' {
+			return r
+		}
+		return '-'
+	}, strings.ToLower(fmt.Sprintf("%.40s.%.40s", group, disk)))
+	return agent.TargetPrefix + readable + "." + serial[:16], serial
+}

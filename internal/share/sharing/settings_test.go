@@ -1,0 +1,57 @@
+package sharing
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/share/agent"
+)
+
+// An upgrade must not disconnect initiators.
+func TestIdentityNeverChanges(t *testing.T) {
+	target, serial := identity("Hyper_V", "uuid", "data", "data@epoch-1.1-abcdef")
+	if want := "15b2ff9c4e98c0daee7b9b9acc798ea1"; serial != want || target != agent.TargetPrefix+"hyper-v.data."+want[:16] {
+		t.Errorf("got %s and %s", target, serial)
+	}
+}
+
+func TestPortal(t *testing.T) {
+	for _, c := range []struct{ portals, advertise, listen, address string }{
+		{"", "t1.example:7600", "0.0.0.0:3260", "t1.example:3260"},
+		{"", "[2001:db8::1]:7600", "[::]:3260", "[2001:db8::1]:3260"},
+		{"", "", "0.0.0.0:3260", "t1:3260"},
+		{"0.0.0.0:3261 t2=192.0.2.2", "192.0.2.1:7600", "0.0.0.0:3261", "192.0.2.1:3261"},
+		{"0.0.0.0:3261 t1=2001:db8::2", "192.0.2.1:7600", "[2001:db8::2]:3260", "[2001:db8::2]:3260"},
+	} {
+		s, err := parse(&adminv1.ShareDiskRequest{Initiators: []string{"iqn.2000-01.example:a"}, Portals: strings.Fields(c.portals)}, redoubt.Disk{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if listen, address := s.portal("t1", c.advertise); listen != netip.MustParseAddrPort(c.listen) || address != c.address {
+			t.Errorf("%+v: got %s and %s", c, listen, address)
+		}
+	}
+}
+
+// The agent accepts whatever a request that was accepted leads to.
+func FuzzRequest(f *testing.F) {
+	f.Add("g", "a", "IQN.1991-05.com.microsoft:a", "", "192.0.2.1")
+	f.Add("G_1", "disk-ä", "eui.0123456789abcdef", "twelve-chars", "[::1]:1")
+	f.Add("g", "a", "iqn.1991-05.a", "NULL-and-more", "t1=fe80::1%eth0")
+	f.Fuzz(func(t *testing.T, group, disk, initiator, secret, portal string) {
+		r := &adminv1.ShareDiskRequest{Initiators: []string{initiator, initiator}, Secret: secret, Portals: []string{portal}}
+		s, err := parse(r, redoubt.Disk{Name: disk})
+		if err != nil {
+			return
+		}
+		secret, _ = chooseSecret(r, "")
+		s.Secret = []byte(secret)
+		target, serial := identity(redoubt.GroupID(group), "uuid", disk, "a@1")
+		if err := (Options{Name: "t1"}).newLUN(exportKey{}, s, secret, "/socket", "a@1", 512, target, serial).share.Valid(); err != nil || len(secret) > maxSecret {
+			t.Errorf("the secret has %d characters: %v", len(secret), err)
+		}
+	})
+}
