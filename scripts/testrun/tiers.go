@@ -151,6 +151,11 @@ var tiers = []*group{
 		tests: map[string]string{"cmd/redoubt": `TestHostInstallFromVCenter TestPlanPowersOffOldVMs TestSecondFailoverSparesTheRescueSystem
 			TestUnplannedFailoverPowersOffTheOldVM TestVCenterConnection TestVCenterHealth TestVCenterInventory TestVCenterMatches`},
 	},
+	// The daemons' side of iSCSI shares, with a stand-in for the agent.
+	{
+		tier:  system,
+		tests: map[string]string{"systest": `TestShareAfterATakeover TestShareIdentityFollowsTheGeneration TestShareSettings`},
+	},
 	// All other scenarios with the real daemons.
 	{
 		tier: system,
