@@ -22,7 +22,7 @@ lay_out() {
 	local usr=$stage/root/usr
 	cp packaging/package/{nfpm*.yaml,*.sh} "$stage"
 	install -D -m 0644 -t "$usr/lib/systemd/system" packaging/redoubtd{.service,@.service,.socket}
-	install -m 0644 -t "$usr/lib/systemd/system" packaging/redoubt-{files,restore,query}{@.service,.socket}
+	install -m 0644 -t "$usr/lib/systemd/system" packaging/redoubt-{files,restore,query}{@.service,.socket} packaging/redoubt-share.{service,socket}
 	install -D -m 0644 packaging/redoubt.sysusers.conf "$usr/lib/sysusers.d/redoubt.conf"
 	install -D -m 0644 -t "$usr/lib/firewalld/services" packaging/firewalld/redoubt.xml
 	install -D -m 0644 packaging/redoubt.tmpfiles.conf "$usr/lib/tmpfiles.d/redoubt.conf"

@@ -456,6 +456,13 @@ var tiers = []*group{
 			"systest/guest_test.go",
 		},
 	},
+	// The iSCSI agent, with a real kernel.
+	{
+		tier:    platform,
+		tests:   map[string]string{"internal/share/agent": `TestAgentInGuest`},
+		code:    []string{"internal/share/agent/", "internal/disk/lio/", "internal/restore/attachment/", "blockdev/attach.go", "blockdev/kernel.go", "blockdev/netlink.go", "systest/guest/"},
+		timeout: 30 * time.Minute,
+	},
 	// The rescue image of a server.
 	{
 		tier:    platform,

@@ -17,7 +17,7 @@ import (
 type Contents struct {
 	Init     []byte            // the first process
 	Modules  []string          // the file /modules lists them, behind those that they need
-	Programs []string          // of the packages, such as sbin/mke2fs
+	Programs []string          // of the packages, such as sbin/mke2fs, or their udev rules
 	Files    map[string]string // path in the guest: path on this host
 	Kernel   string            // an unpacked kernel package; by default, the cloud kernel of this Debian release
 
@@ -57,6 +57,10 @@ func program(files map[string]string, root, name string) error {
 	p, err := firstOf(root, name, "usr/"+name)
 	if err != nil {
 		return err
+	}
+	if filepath.Ext(p) == ".rules" {
+		files[name] = filepath.Join(root, p)
+		return nil
 	}
 	all, err := needs(root, p)
 	if err != nil {

@@ -33,3 +33,24 @@ iscsi_device() {
 
 # iscsi_logout INITIATOR TARGET
 iscsi_logout() { iscsiadm -m node -T "$2" -I "${1##*:}" --logout >/dev/null; }
+
+# iscsi_export TARGET FILE PORTAL INITIATOR... shares a file through LIO and a loop device, without Redoubt or CHAP.
+iscsi_export() (
+	set -e
+	store=/sys/kernel/config/target/core/iblock_0/${1##*:}
+	group=/sys/kernel/config/target/iscsi/$1/tpgt_1
+	loop=$(losetup -f)
+	losetup "$loop" "$2"
+	mkdir -p /var/target/pr "$store" "$group/lun/lun_1" "$group/np/$3"
+	echo "udev_path=$loop" >"$store/control"
+	echo "$1" | md5sum | cut -c-32 >"$store/wwn/vpd_unit_serial"
+	for attribute in enable attrib/emulate_tpu; do echo 1 >"$store/$attribute"; done
+	ln -s "$store" "$group/lun/lun_1/disk"
+	echo 0 >"$group/attrib/authentication"
+	shift 3
+	for initiator; do
+		mkdir -p "$group/acls/$initiator/lun_1"
+		ln -s "$group/lun/lun_1" "$group/acls/$initiator/lun_1/disk"
+	done
+	echo 1 >"$group/enable"
+)

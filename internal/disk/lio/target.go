@@ -1,6 +1,8 @@
 package lio
 
 import (
+	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"net/netip"
@@ -52,7 +54,7 @@ func (t Target) Serve(d Disk, a Access) error {
 		return err
 	}
 	if err := os.MkdirAll(t.group("np", a.Portal.String()), 0o755); err != nil {
-		return &redoubt.Error{Op: "listen on", Object: a.Portal.String(), Err: err,
+		return &redoubt.Error{Op: "listen on", Object: a.Portal.String(), Err: fmt.Errorf("the port may be in use, or the address may not exist here (%w)", errors.Unwrap(err)),
 			Hint: "choose an address of this computer and a free port with --portal; iSCSI targets can share a port only if they have the same address"}
 	}
 	return set(t.group(), "enable", "1")

@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"syscall"
 
 	"github.com/redoubt-dr/redoubt"
 )
@@ -64,8 +66,11 @@ func Hide(ctx context.Context, name, pattern string) error {
 	if err := errors.Join(os.MkdirAll(ruleDir, 0o755), os.WriteFile(filepath.Join(ruleDir, "10-"+name+".rules"), []byte(rule), 0o644)); err != nil {
 		return err
 	}
-	if _, err := os.Stat("/run/udev/control"); errors.Is(err, os.ErrNotExist) { // udev is not running
+	control, err := net.Dial("unixpacket", "/run/udev/control")
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) { // udev is not running
 		return nil
+	} else if err == nil {
+		control.Close()
 	}
 	return run(ctx, "udevadm", "control", "--reload")
 }
