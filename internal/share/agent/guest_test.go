@@ -149,7 +149,7 @@ func otherTargets(r *rig) {
 func restarts(r *rig) {
 	s, server := r.disk("restarts")
 	nbd := r.ready(s)[0].Device
-	device, _ := r.login(alice, s)
+	device, logout := r.login(alice, s)
 	kill(r.agent)
 	r.sh(write(device))
 	r.startAgent()
@@ -172,6 +172,7 @@ func restarts(r *rig) {
 		return strings.Contains(capacity(bob, secret, s), "Total size:67108864")
 	})
 	r.sh("echo 1 >/sys/block/" + filepath.Base(device) + "/device/rescan; dd if=/tmp/data of=" + device + " bs=1M seek=63 oflag=direct; " + write(device))
+	logout()
 
 	// Somebody else deletes the target, as targetcli's unit does, or detaches the device.
 	check(lio.Target(s.Target).Remove())
