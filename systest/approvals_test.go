@@ -81,6 +81,7 @@ func TestCallsThatNeedApprovalAreHeld(t *testing.T) {
 		"RotateKeys":      callOf(c.RotateKeys, &adminv1.RotateKeysRequest{Lost: true}),
 		"SetArchive":      callOf(c.SetArchive, &adminv1.SetArchiveRequest{Url: web.Addr + "/bucket"}),
 		"RemoveArchive":   callOf(c.RemoveArchive, &adminv1.RemoveArchiveRequest{}),
+		"ShareDisk":       callOf(c.ShareDisk, &adminv1.ShareDiskRequest{Group: groupName, Disk: "image", Initiators: []string{siteInitiator}, Secret: "a-secret-of-16ch"}),
 		"AcceptEvents":    callOf(c.AcceptEvents, &adminv1.AcceptEventsRequest{Reason: "a test"}),
 		"PutPolicy":       callOf(c.PutPolicy, &adminv1.PutPolicyRequest{Text: []byte("name: vault\narchive: {every: 1d, keep: 2d}\n")}),
 		"DeletePolicy":    callOf(c.DeletePolicy, &adminv1.DeletePolicyRequest{Name: "vault"}),
@@ -91,7 +92,7 @@ func TestCallsThatNeedApprovalAreHeld(t *testing.T) {
 			t.Errorf("%s: got %v, want a request", method, err)
 		}
 	}
-	if held := b.heldRequests(t1); len(held) != len(calls) {
+	if held := b.heldRequests(t1); len(held) != len(calls) || strings.Contains(fmt.Sprint(held), "a-secret") {
 		t.Errorf("%d calls left the requests %v", len(calls), held)
 	}
 	b.failsWith("where nothing is locked")("", callOf(c.SetArchive, &adminv1.SetArchiveRequest{Url: b.dir})(b.ctx))

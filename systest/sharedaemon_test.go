@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -350,8 +351,15 @@ func TestShareSettings(t *testing.T) {
 
 	// The host's private file is the only one that has a secret.
 	shown := b.ok(node, "events --json") + b.ok(node, "status --json") + b.ok(host, "status --json")
+	for _, n := range b.site.Nodes() {
+		bundle := filepath.Join(b.dir, n.Name+".tar.gz")
+		b.ok(n, "doctor --local --bundle "+bundle+" --config "+n.Config()+" --log "+n.LogPath())
+		text, err := exec.Command("gzip", "-dc", bundle).Output()
+		b.must(err)
+		shown += string(text)
+	}
 	if !strings.Contains(shown, "over iSCSI") || strings.Contains(shown, secret) || strings.Contains(shown, generated) {
-		t.Errorf("the events lack the shares, or a secret is shown:\n%s", shown)
+		t.Error("the events lack the shares, or a secret is in the events, a status or a support archive")
 	}
 	for _, n := range b.site.Nodes() {
 		b.must(filepath.WalkDir(n.Dir, func(path string, e fs.DirEntry, err error) error {

@@ -32,7 +32,7 @@ func (s *secondary) withForwarded(exports []*adminv1.Export, want redoubt.GroupI
 			x.Disks = append(x.Disks, &adminv1.Disk{Id: uint32(d.ID), Name: d.Name, Size: d.Size, Socket: socket, Export: d.Name, Uri: nbdURI(d.Name, socket),
 				Clients: uint32(s.target.Exports.AddressClients(g, d.Name))})
 		}
-		sharing.Apply(x.Disks, s.target.Shares.Shares(g))
+		sharing.Apply(x.Disks, slices.DeleteFunc(s.target.Shares.Shares(g), func(st sharing.Status) bool { return st.Node != s.node.Name }))
 		exports = append(slices.DeleteFunc(exports, func(e *adminv1.Export) bool { return e.Group == x.Group && e.Kind == x.Kind }), x)
 	}
 	return exports

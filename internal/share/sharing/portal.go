@@ -19,7 +19,7 @@ import (
 
 const (
 	amendTimeout = 5 * time.Second
-	// reopenTimeout is how long a restarted node keeps the shares of test failovers that are not open yet.
+	// reopenTimeout is how long a restarted node leaves the agent alone while its keys or its test failovers are not open yet.
 	reopenTimeout = 30 * time.Second
 )
 
@@ -173,13 +173,18 @@ func (s *Site) list(ctx context.Context) (luns []lun, known bool) {
 			}
 		}
 	}
+	if s.starting() && slices.ContainsFunc(luns, func(l lun) bool { return l.report.State == agent.Failed }) {
+		return nil, false // The keys may not be open yet.
+	}
 	s.reopened = true
 	return luns, true
 }
 
+func (s *Site) starting() bool { return !s.reopened && time.Since(s.started) < reopenTimeout }
+
 // reopening reports whether this node has just started, and a shared test failover is not open yet.
 func (s *Site) reopening(g catalog.Group, open []*export.Instance) bool {
-	if s.reopened || time.Since(s.started) > reopenTimeout || len(s.settings(g, true)) == 0 {
+	if !s.starting() || len(s.settings(g, true)) == 0 {
 		return false
 	}
 	return slices.ContainsFunc(s.node.Catalog().Retention(g.ID).Pins, func(p catalog.Pin) bool {

@@ -214,6 +214,9 @@ func (r *reconciler) isWithdrawn(key exportKey) bool {
 // withdraw removes the shares of an export until resume is called, and describes the initiators that
 // it has logged out. reports returns what is left of them. It gives up after withdrawTimeout.
 func (r *reconciler) withdraw(key exportKey, reports func() []report) (initiators []string, resume func()) {
+	if r.isWithdrawn(key) { // The first caller has waited already.
+		reports = func() []report { return nil }
+	}
 	if len(reports()) > 0 {
 		r.Refresh()
 	}
