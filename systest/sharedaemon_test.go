@@ -335,7 +335,7 @@ func TestShareSettings(t *testing.T) {
 	b.must(errors.Join(os.WriteFile(filepath.Join(scripts, "show"), []byte("#!/bin/sh\nprintf %s \"$REDOUBT_SHARES\" >"+seen+"\n"), 0o755),
 		os.WriteFile(plan, []byte("{version: 1, name: p, node: "+node.Name+", stages: [{name: s, groups: [{name: "+groupName+"}], post: [{name: show, script: show}]}]}"), 0o600)))
 	b.ok(node, "plan put "+plan)
-	b.ok(node, "plan run p --kind test")
+	b.ok(node, "plan test p")
 	test := b.agents[node].shares()[0]
 	if got, err := os.ReadFile(seen); string(got) != groupName+"\ta\t127.0.0.1:3260\t"+test.Target+"\n" || !test.NoCHAP {
 		t.Fatalf("the script got %q for %v: %v", got, test, err)
@@ -358,7 +358,7 @@ func TestShareSettings(t *testing.T) {
 		b.must(err)
 		shown += string(text)
 	}
-	if !strings.Contains(shown, "over iSCSI") || strings.Contains(shown, secret) || strings.Contains(shown, generated) {
+	if !strings.Contains(shown, "ShareDisk") || strings.Contains(shown, secret) || strings.Contains(shown, generated) {
 		t.Error("the events lack the shares, or a secret is in the events, a status or a support archive")
 	}
 	for _, n := range b.site.Nodes() {

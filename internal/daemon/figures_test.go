@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/daemon/service"
+	"github.com/redoubt-dr/redoubt/internal/share/sharing"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 	"github.com/redoubt-dr/redoubt/source"
@@ -39,7 +40,7 @@ func TestFiguresOfASource(t *testing.T) {
 	sock := filepath.Join(dir, "run", "metrics.sock")
 	n := &node{machine: thisMachine(), cfg: &config.Config{Name: "h"}, log: log}
 	n.cfg.Metrics.Listen = "unix:" + sock
-	svc := service.New(service.Node{Name: "h", Started: time.Now(), Logger: log}, host, nil)
+	svc := service.New(service.Node{Name: "h", Started: time.Now(), Logger: log, Shares: sharing.NewHost(n.sharingOptions(dir), nil)}, host, nil)
 	stop, err := serveMetrics(n, svc)
 	if err != nil {
 		t.Fatal(err)
