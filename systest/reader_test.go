@@ -36,6 +36,7 @@ var (
 )
 
 // readBlocks returns the command blocks of a page. A block marked "```text" is the output of the one before.
+// PowerShell blocks are left out.
 func readBlocks(t *testing.T, path string) (blocks []*commandBlock) {
 	page, err := os.ReadFile(path)
 	if err != nil {
@@ -49,10 +50,11 @@ func readBlocks(t *testing.T, path string) (blocks []*commandBlock) {
 		case fence != "" && trimmed == "```":
 			fence = ""
 		case strings.HasPrefix(trimmed, "```"):
-			if fence = trimmed; fence != "```text" {
+			if fence = trimmed; fence != "```text" && fence != "```powershell" {
 				last = &commandBlock{page: strings.TrimSuffix(filepath.Base(path), ".md"), step: step}
 				blocks = append(blocks, last)
 			}
+		case fence == "```powershell":
 		case fence == "```text":
 			last.output = append(last.output, line)
 		case fence == "" && strings.HasPrefix(line, "#"):

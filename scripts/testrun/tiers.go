@@ -641,6 +641,12 @@ var tiers = []*group{
 		tests:   map[string]string{"systest": `TestGuestFollowsItsProductionDisks`},
 		timeout: 30 * time.Minute,
 	},
+	// The guide for Windows servers, with open-iscsi in their place.
+	{
+		tier:    long,
+		tests:   map[string]string{"systest": `TestWindowsGuide`},
+		timeout: 60 * time.Minute,
+	},
 	// Faults, failovers and failbacks of a whole server.
 	{
 		tier:    long,
