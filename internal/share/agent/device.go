@@ -139,6 +139,9 @@ func (d *device) lost() bool { return !d.adopted && (d.connections == 0 || d.con
 
 // keep replaces a lost connection, and enlarges the device if the disk has grown.
 func (d *device) keep(o order) (err error) {
+	if !attached(d.path) { // An earlier agent was killed before it had attached the device.
+		return errMustAttach
+	}
 	options := blockdev.AttachOptions{Device: d.path, Reconnect: true}
 	sectors, _ := strconv.ParseUint(attribute(d.path, "size"), 10, 64)
 	if d.adopted || d.lost() {

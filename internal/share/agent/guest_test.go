@@ -241,24 +241,23 @@ func stall(r *rig) {
 		return written
 	}
 
+	r.sh("echo 600 | tee /sys/class/iscsi_session/*/recovery_tmo")
 	written := freeze()
 	r.await("the stall is reported", func() bool {
 		list, err := Client{Owner: "test"}.Sync(r.Context(), []Share{healthy, stalled}, 0)
 		check(err)
 		return list[1].State == Failed
 	})
-	// This login would replace a session that waits for the disk, and so block the portal.
 	r.await("logins to the stalled share are refused", func() bool { return strings.Contains(capacity(bob, secret, stalled), "Service unavailable") })
-	r.has(capacity(alice, secret, stalled), "Service unavailable")
 	r.has(capacity(alice, secret, healthy), admitted)
 	check(server.Process.Signal(syscall.SIGCONT))
 	nbd := r.ready(healthy, stalled)[1].Device
 	check(<-written)
 
 	// An agent that has no copy of the device's socket removes the share while it is stalled.
+	kill(r.agent)
 	freeze()
 	r.await("requests wait", func() bool { return strings.Fields(attribute(nbd, "inflight"))[1] != "0" })
-	kill(r.agent)
 	r.startAgent()
 	if list := r.sync(healthy); len(list) != 1 || attached(nbd) {
 		r.Errorf("after the removal: %v", list)

@@ -193,10 +193,10 @@ func (w *worker) create(o order) error {
 		return err
 	}
 	disk := lio.Disk{Device: path, Serial: o.share.Serial, Note: w.note(o.share)}
-	if err := w.target.Prepare(disk); err != nil {
-		return err
+	if err = w.target.Prepare(disk); err == nil {
+		err = w.device.attach(path, o, w.log)
 	}
-	if err := w.device.attach(path, o, w.log); err != nil {
+	if err != nil {
 		return errors.Join(err, w.target.Remove())
 	}
 	w.disk = disk
