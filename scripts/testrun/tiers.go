@@ -456,13 +456,6 @@ var tiers = []*group{
 			"systest/guest_test.go",
 		},
 	},
-	// The iSCSI agent, with a real kernel.
-	{
-		tier:    platform,
-		tests:   map[string]string{"internal/share/agent": `TestAgentInGuest`},
-		code:    []string{"internal/share/agent/", "internal/disk/lio/", "internal/restore/attachment/", "blockdev/attach.go", "blockdev/kernel.go", "blockdev/netlink.go", "systest/guest/"},
-		timeout: 30 * time.Minute,
-	},
 	// The rescue image of a server.
 	{
 		tier:    platform,
@@ -645,6 +638,15 @@ var tiers = []*group{
 	{
 		tier:    long,
 		tests:   map[string]string{"systest": `TestWindowsGuide`},
+		timeout: 60 * time.Minute,
+	},
+	// The iSCSI agent with a real kernel, and shares at both sites compared with LIO over a loop device.
+	{
+		tier: long,
+		tests: map[string]string{
+			"internal/share/agent": `TestAgentInGuest`,
+			"systest":              `TestShareBenchmark TestShareConformsLikeALoopDevice TestShareKeepsItsSecret`,
+		},
 		timeout: 60 * time.Minute,
 	},
 	// Faults, failovers and failbacks of a whole server.

@@ -160,7 +160,7 @@ func (d *device) keep(o order) (err error) {
 		defer spare.Close()
 		err = connect(&spare, o, options)
 	}
-	// The kernel answers EINVAL for a device that somebody has detached.
+	// The kernel answers EINVAL for a device that another program has detached.
 	if errors.Is(err, redoubt.ErrState) || errors.Is(err, unix.EINVAL) {
 		return fmt.Errorf("%w: %w", errMustAttach, err)
 	}

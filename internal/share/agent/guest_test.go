@@ -174,7 +174,7 @@ func restarts(r *rig) {
 	r.sh("echo 1 >/sys/block/" + filepath.Base(device) + "/device/rescan; dd if=/tmp/data of=" + device + " bs=1M seek=63 oflag=direct; " + write(device))
 	logout()
 
-	// Somebody else deletes the target, as targetcli's unit does, or detaches the device.
+	// Another program deletes the target, as targetcli's unit does, or detaches the device.
 	check(lio.Target(s.Target).Remove())
 	r.ready(s)
 	r.has(capacity(bob, secret, s), "Total size")

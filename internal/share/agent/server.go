@@ -120,7 +120,7 @@ func (a *agent) await(limit time.Duration, done func() bool) {
 
 func (a *agent) serve(conn net.Conn) {
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(maxWait + answerTimeout))
+	_ = conn.SetDeadline(time.Now().Add(maxWait + answerTimeout)) // It fails only for a closed connection.
 	var req request
 	var resp response
 	uid, err := peerUser(conn)
