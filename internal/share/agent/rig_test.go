@@ -202,7 +202,7 @@ func (r *rig) login(initiator string, s Share) (device string, logout func()) {
 	r.Helper()
 	device = r.sh(fmt.Sprintf("iscsi_login %s %s %s %s", initiator, s.Target, s.Portal, secret))
 	r.sh("echo 600 >/sys/block/" + filepath.Base(device) + "/device/timeout") // A busy computer must not cause a new login.
-	logout = sync.OnceFunc(func() { // An offline disk is not flushed, which would wait for a server that is gone.
+	logout = sync.OnceFunc(func() {                                           // An offline disk is not flushed, which would wait for a server that is gone.
 		_, _ = try("echo offline >/sys/block/%s/device/state || true; iscsi_logout %s %s", filepath.Base(device), initiator, s.Target)
 	})
 	r.Cleanup(logout)
