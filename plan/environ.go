@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"strconv"
 	"strings"
 	"time"
@@ -47,14 +48,9 @@ func stamp(t time.Time) string {
 	return t.UTC().Format(time.RFC3339Nano)
 }
 
-// addresses returns a line for each address of the machines that the run has moved so far: group,
-// address at home and address of the copy, with tabs between. A group whose step has failed is left
-// out, so that no script sends clients to an address that its copy does not have.
-func (w *work) addresses(ctx context.Context, r *catalog.Run, cleanup bool) (string, error) {
-	site, ok := w.d.o.Site.(Addresser)
-	if !ok {
-		return "", nil
-	}
+// eachMoved returns the lines that write produces for the groups that the run has moved so far. A
+// group whose step has failed is left out, so that no script sends clients to a copy that does not work.
+func eachMoved(r *catalog.Run, write func(io.Writer, Step) error) (string, error) {
 	p, err := Stored(r.Text)
 	if err != nil {
 		return "", err
@@ -64,45 +60,48 @@ func (w *work) addresses(ctx context.Context, r *catalog.Run, cleanup bool) (str
 		if st := r.Step(s.Key); s.Type != catalog.TaskGroup || st == nil || st.State != catalog.TaskDone {
 			continue
 		}
-		addresses, err := site.Addresses(ctx, moveOf(s, r), cleanup)
-		if err != nil {
+		if err := write(&lines, s); err != nil {
 			return "", err
-		}
-		for _, a := range addresses {
-			fmt.Fprintf(&lines, "%s\t%s\t%s\n", s.Group.Name, a.Old, a.New)
 		}
 	}
 	return lines.String(), nil
 }
 
-// shares returns a line for each shared disk of the groups that the run has moved so far: group, disk,
-// portal and target, with tabs between. A cleanup runs even if some cannot be found.
+// addresses returns a line for each address of the moved machines: group, address at home and
+// address of the copy, with tabs between.
+func (w *work) addresses(ctx context.Context, r *catalog.Run, cleanup bool) (string, error) {
+	site, ok := w.d.o.Site.(Addresser)
+	if !ok {
+		return "", nil
+	}
+	return eachMoved(r, func(lines io.Writer, s Step) error {
+		addresses, err := site.Addresses(ctx, moveOf(s, r), cleanup)
+		for _, a := range addresses {
+			fmt.Fprintf(lines, "%s\t%s\t%s\n", s.Group.Name, a.Old, a.New)
+		}
+		return err
+	})
+}
+
+// shares returns a line for each working share of the moved groups: group, disk, portal and target,
+// with tabs between. A cleanup runs even if some cannot be found.
 func (w *work) shares(ctx context.Context, r *catalog.Run, cleanup bool) (string, error) {
 	site, ok := w.d.o.Site.(Sharer)
 	if !ok {
 		return "", nil
 	}
-	p, err := Stored(r.Text)
-	if err != nil {
-		return "", err
-	}
-	var lines strings.Builder
-	for _, s := range p.Steps(r.Kind, r.Direction) {
-		st := r.Step(s.Key)
-		if s.Type != catalog.TaskGroup || st == nil || st.State != catalog.TaskDone {
-			continue
-		}
+	return eachMoved(r, func(lines io.Writer, s Step) error {
 		m := moveOf(s, r)
-		m.Node = st.Node
+		m.Node = r.Step(s.Key).Node
 		shares, err := site.Shares(ctx, m)
-		if err != nil && !cleanup {
-			return "", err
-		}
 		for _, x := range shares {
-			fmt.Fprintf(&lines, "%s\t%s\t%s\t%s\n", s.Group.Name, x.Disk, x.Portal, x.Target)
+			fmt.Fprintf(lines, "%s\t%s\t%s\t%s\n", s.Group.Name, x.Disk, x.Portal, x.Target)
 		}
-	}
-	return lines.String(), nil
+		if cleanup {
+			return nil
+		}
+		return err
+	})
 }
 
 // environ is what a script of the run is told. docs/guides/recovery-plans.md lists it.

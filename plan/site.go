@@ -46,7 +46,7 @@ type Address struct{ Old, New netip.Addr }
 
 // Sharer is a Site that shares disks over iSCSI. With any other Site, scripts get no shares.
 type Sharer interface {
-	// Shares returns those that work of the disks that a Move has opened, and an error if there may be others.
+	// Shares returns the working shares of the disks that a Move has opened. It does not wait for others.
 	Shares(ctx context.Context, m Move) ([]Share, error)
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
@@ -27,9 +29,12 @@ func (m fenced) enter(w ship.Welcome) error {
 	if r.Mode != ModeWriter || w.Epoch <= r.Epoch {
 		return nil
 	}
+	// Writes that are accepted from now on are lost, so a slow logout must not delay the fence for long.
+	fence := sync.OnceFunc(func() { m.disks.SetReadOnly(redoubt.ErrFenced) })
+	defer time.AfterFunc(time.Second, fence).Stop()
 	_, resume := m.withdrawShares()
 	defer resume()
-	m.disks.SetReadOnly(redoubt.ErrFenced)
+	fence()
 	stop, stopped := m.authority.stopped()
 	fork, _ := w.Lineage.PartsFrom(r.Epoch)
 	nameless := w.UUID != "" && w.UUID != m.authority.uuid() // the folder of the group was lost

@@ -84,6 +84,8 @@ func (g *Group) resign(ctx context.Context, by string, force bool) (told bool, e
 	if err := g.mayResign(force); err != nil {
 		return false, err
 	}
+	_, resume := g.withdrawShares()
+	defer resume()
 	for _, e := range g.exports.server.Exports() {
 		_ = g.exports.server.Remove(e.Name) // it is there
 	}

@@ -22,6 +22,7 @@ type standInAgent struct {
 	luns    map[string]*standInLUN // by target
 	refusal string                 // of checks, as without a kernel module
 	failure string                 // of all shares
+	down    bool                   // it closes each connection without an answer
 	late    []string               // targets that were removed only after their disk had stopped accepting writes
 }
 
@@ -52,6 +53,9 @@ func (a *standInAgent) locked(f func()) {
 	f()
 }
 
+// fail makes all shares fail with a text, or work again if it is empty.
+func (a *standInAgent) fail(text string) { a.locked(func() { a.failure = text }) }
+
 // shares returns the list that the daemon has sent last.
 func (a *standInAgent) shares() (out []agent.Share) {
 	a.locked(func() {
@@ -75,6 +79,10 @@ func (a *standInAgent) answer(c net.Conn) {
 		Shares []agent.Status `json:"shares"`
 		Error  string         `json:"error"`
 	}
+	var down bool
+	if a.locked(func() { down = a.down }); down {
+		return
+	}
 	a.locked(func() {
 		if a.calls++; request.Check {
 			response.Error = a.refusal
@@ -91,7 +99,7 @@ func (a *standInAgent) sync(shares []agent.Share) (out []agent.Status) {
 			continue
 		}
 		sector := make([]byte, 512)
-		if l.loggedIn && (l.client == nil || l.client.ReadAt(sector, 0) != nil || l.client.WriteAt(sector, 0) != nil) {
+		if l.loggedIn && (l.connect(a.t) != nil || l.client.ReadAt(sector, 0) != nil || l.client.WriteAt(sector, 0) != nil) {
 			a.late = append(a.late, target)
 		}
 		l.disconnect()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/disk/nbdclient"
 	"github.com/redoubt-dr/redoubt/internal/share/agent"
 	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
@@ -130,12 +132,32 @@ func (b *standInBed) reports(n *site.Node, code string, want bool) {
 	})
 }
 
+// gaveUp reports whether a daemon has fenced a disk without waiting any longer for the agent, as it
+// may on an overloaded computer.
+func (b *standInBed) gaveUp() bool {
+	return slices.ContainsFunc(b.site.Nodes(), func(n *site.Node) bool {
+		log, err := os.ReadFile(n.LogPath())
+		b.must(err)
+		return strings.Contains(string(log), "cannot confirm that the iSCSI initiators were logged out")
+	})
+}
+
+// putPlan stores the plan p, whose script copies REDOUBT_SHARES to the file that it returns.
+func (b *standInBed) putPlan(node *site.Node, scripts string) (seen string) {
+	b.Helper()
+	seen, plan := filepath.Join(b.dir, "seen"), filepath.Join(b.dir, "plan.yaml")
+	b.must(errors.Join(os.WriteFile(filepath.Join(scripts, "show"), []byte("#!/bin/sh\nprintf %s \"$REDOUBT_SHARES\" >"+seen+"\n"), 0o755),
+		os.WriteFile(plan, []byte("{version: 1, name: p, node: "+node.Name+", stages: [{name: s, groups: [{name: "+groupName+"}], post: [{name: show, script: show}]}]}"), 0o600)))
+	b.ok(node, "plan put "+plan)
+	return seen
+}
+
 // loggedOutInTime fails if a share with a session has outlasted the writes to its disk.
 func (b *standInBed) loggedOutInTime() {
 	b.Helper()
 	for n, a := range b.agents {
 		a.locked(func() {
-			if len(a.late) > 0 {
+			if len(a.late) > 0 && !b.gaveUp() {
 				b.Errorf("%s removed %v only after their disks had stopped", n.Name, a.late)
 			}
 		})
@@ -188,12 +210,14 @@ func TestShareIdentityFollowsTheGeneration(t *testing.T) {
 	})
 	b.ok(t1, "failover planned GROUP --yes --no-wait --stop-limit 10m")
 	b.killed(host)
-	if left := b.agents[host].shares(); len(left) > 0 {
+	if left := b.agents[host].shares(); len(left) > 0 && !b.gaveUp() {
 		t.Fatalf("the stopped host still shares %v", left)
 	}
 	b.ok(t1, "job cancel GROUP")
 	host.Env = env
 	b.must(host.Start())
+	b.until(func() bool { return len(b.agents[host].shares()) == 1 })
+	b.login(host, home, false)
 	b.shows(host, home.Target, 0)
 	b.wait(t1, "the end of the job", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if g.GetJob() != nil || !g.GetLink().GetConnected() {
@@ -233,10 +257,12 @@ func TestShareIdentityFollowsTheGeneration(t *testing.T) {
 	b.ok(t1, "rollback GROUP --at latest --yes")
 	home = b.fresh(host, homeInitiator)
 
+	b.loggedOutInTime()
+
+	// A host that has been replaced hardly waits for the logout.
 	b.login(host, home, true)
 	b.ok(t1, "failover unplanned GROUP")
 	b.fresh(t1, siteInitiator)
-	b.loggedOutInTime()
 }
 
 // A takeover may lose writes, so the standby shares the disk under a new identity.
@@ -264,6 +290,51 @@ func TestShareAfterATakeover(t *testing.T) {
 	}
 }
 
+// A planned failover is refused if the node cannot share. If a share fails nevertheless, the command
+// or the plan's step fails, and the disks stay where they have gone.
+func TestShareThatDoesNotStart(t *testing.T) {
+	scripts := t.TempDir()
+	b := newStandInBed(t, site.Options{Targets: 1, Scripts: scripts})
+	host, node := b.site.Source, b.site.Targets[0]
+	atHost, atNode := b.agents[host], b.agents[node]
+	b.ok(host, "disk share GROUP a --initiator "+homeInitiator)
+	b.ok(node, "disk share GROUP a --initiator "+siteInitiator)
+	home := b.fresh(host, homeInitiator)
+
+	atNode.locked(func() { atNode.refusal = "the module nbd is missing" })
+	b.refused(node, "failover planned GROUP --yes", "the module nbd is missing")
+	b.shows(host, home.Target, 0)
+	atNode.locked(func() { atNode.refusal = "" })
+
+	const failure = "an iSCSI share does not work"
+	atNode.fail("the port is in use")
+	b.refused(node, "failover planned GROUP --yes", failure)
+	b.refused(node, "failover change GROUP --at latest", failure)
+	atNode.fail("")
+	away := b.fresh(node, siteInitiator)
+	b.shows(node, away.Target, 0)
+	b.ok(node, "export list GROUP", away.Target)
+	b.ok(node, "failover commit GROUP")
+
+	// Scripts get the host's share, even if the site has none.
+	b.ok(node, "disk unshare GROUP a")
+	seen := b.putPlan(node, scripts)
+	atHost.fail("the port is in use")
+	b.refused(node, "plan run p --kind planned --direction failback", "exit status 1")
+	if _, err := os.Stat(seen); !errors.Is(err, fs.ErrNotExist) {
+		t.Fatalf("the script has run without the share: %v", err)
+	}
+	atHost.fail("")
+	home = b.fresh(host, homeInitiator)
+	b.ok(node, "plan resume p/1")
+	if got, err := os.ReadFile(seen); !strings.HasSuffix(string(got), "\t"+home.Target+"\n") {
+		t.Fatalf("the script got %q for %v: %v", got, home, err)
+	}
+
+	atHost.fail("the port is in use")
+	b.refused(node, "rollback GROUP --at latest --yes", failure)
+}
+
 func TestShareSettings(t *testing.T) {
 	scripts := t.TempDir()
 	b := newStandInBed(t, site.Options{Targets: 1, Scripts: scripts})
@@ -278,7 +349,11 @@ func TestShareSettings(t *testing.T) {
 	const secret, share = "a-secret-of-16ch", "disk share GROUP a --initiator "
 	file, short := filepath.Join(b.dir, "secret"), filepath.Join(b.dir, "short")
 	b.must(errors.Join(os.WriteFile(file, []byte(secret+"\n"), 0o600), os.WriteFile(short, []byte("short\n"), 0o600)))
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	b.must(err)
+	defer taken.Close()
 	for _, n := range b.site.Nodes() {
+		b.refused(n, share+homeInitiator+" --portal "+taken.Addr().String(), "address already in use")
 		b.refused(n, share+"server1", "iqn.1991-05.com.microsoft:server1")
 		b.refused(n, share+homeInitiator+" --secret-file "+short, "12 to 16")
 		b.refused(n, share+homeInitiator+" --portal example", "cannot use the portal")
@@ -293,12 +368,21 @@ func TestShareSettings(t *testing.T) {
 	}
 	b.refused(host, share+homeInitiator+" --test", "run the command on a node")
 
+	// A disk must not get a second writer.
+	_, g, err := b.site.Status(b.ctx, host)
+	b.must(err)
+	client, err := nbdclient.Dial(b.ctx, nbdclient.Options{Socket: g.Disks[0].Socket, Export: "a"})
+	b.must(err)
+	b.must(client.ReadAt(make([]byte, 512), 0))
+	b.refused(host, share+homeInitiator, "it has NBD clients")
+	b.must(client.Close())
+
 	// A share that does not work is not stored, because its secret would never have been shown.
 	atHost := b.agents[host]
-	atHost.locked(func() { atHost.failure = "the port is in use" })
+	atHost.fail("the port is in use")
 	b.refused(host, share+homeInitiator, "the port is in use")
-	atHost.locked(func() { atHost.failure = "" })
-	out := b.ok(host, share+strings.ToUpper(homeInitiator)+" --json", `"changed":true`, "no initiators for it")
+	atHost.fail("")
+	out := b.ok(host, share+strings.ToUpper(homeInitiator)+" --json", `"changed":true`)
 	generated := string(b.shared(host, homeInitiator).Initiators[0].Secret)
 	if len(generated) != 16 || !strings.Contains(out, generated) || strings.Contains(b.ok(host, share+homeInitiator+" --json", `"changed":false`), generated) {
 		t.Fatalf("the secret %q must be shown exactly once, but the first answer was\n%s", generated, out)
@@ -314,13 +398,18 @@ func TestShareSettings(t *testing.T) {
 	b.ok(node, share+siteInitiator+" --json --secret-file "+file, `"changed":true`, `"state":"stored"`)
 	b.ok(node, share+siteInitiator+" --json --secret-file "+file, `"changed":false`)
 	b.reports(host, "share-not-at-site", false)
-	atHost.locked(func() { atHost.failure = "the port is in use" })
+	warned, err := exec.Command(filepath.Join(b.site.BinDir, "redoubt"), "--socket", node.AdminSocket(), "site", "export").CombinedOutput()
+	if err != nil || !strings.Contains(string(warned), "does not have the iSCSI shares") {
+		t.Errorf("site export printed %s: %v", warned, err)
+	}
+	atHost.fail("the port is in use")
 	b.reports(host, "share-failed", true)
-	atHost.locked(func() { atHost.failure = "" })
+	atHost.fail("")
 
 	size := home.Size + 1<<20
 	b.must(os.Truncate(b.site.Disks[0].Path, int64(size)))
-	b.ok(host, "disk grow GROUP a")
+	b.shows(host, home.Target, 0)
+	b.ok(host, "disk grow GROUP a --json", `"clients":0`)
 	b.until(func() bool { return b.shared(host, homeInitiator).Size == size })
 	b.shows(host, home.Target, 0)
 	b.refused(host, "disk remove GROUP a", "redoubt disk unshare")
@@ -330,14 +419,12 @@ func TestShareSettings(t *testing.T) {
 		t.Fatalf("a test without initiators was shared:\n%s", out)
 	}
 	b.ok(node, "failover cleanup GROUP")
-	b.ok(node, share+testInitiator+" --test --no-chap --portal "+node.Name+"=127.0.0.1")
-	seen, plan := filepath.Join(b.dir, "seen"), filepath.Join(b.dir, "plan.yaml")
-	b.must(errors.Join(os.WriteFile(filepath.Join(scripts, "show"), []byte("#!/bin/sh\nprintf %s \"$REDOUBT_SHARES\" >"+seen+"\n"), 0o755),
-		os.WriteFile(plan, []byte("{version: 1, name: p, node: "+node.Name+", stages: [{name: s, groups: [{name: "+groupName+"}], post: [{name: show, script: show}]}]}"), 0o600)))
-	b.ok(node, "plan put "+plan)
+	b.refused(node, share+testInitiator+" --test --portal 127.0.0.1", "has the portal 0.0.0.0:3260")
+	b.ok(node, share+testInitiator+" --test --no-chap --portal "+node.Name+"=127.0.0.1:3262")
+	seen := b.putPlan(node, scripts)
 	b.ok(node, "plan test p")
 	test := b.agents[node].shares()[0]
-	if got, err := os.ReadFile(seen); string(got) != groupName+"\ta\t127.0.0.1:3260\t"+test.Target+"\n" || !test.NoCHAP {
+	if got, err := os.ReadFile(seen); string(got) != groupName+"\ta\t127.0.0.1:3262\t"+test.Target+"\n" || !test.NoCHAP {
 		t.Fatalf("the script got %q for %v: %v", got, test, err)
 	}
 
@@ -345,7 +432,20 @@ func TestShareSettings(t *testing.T) {
 	b.login(node, test, true)
 	b.shows(host, home.Target, 1)
 	b.until(func() bool { return strings.Contains(b.ok(node, "export list"), "(logged in)") })
+
+	// Nothing cuts off an initiator unasked, even if the agent cannot tell whether it is still there.
+	const same = " --write-through --portal 127.0.0.1:3261"
+	b.refused(host, share+siteInitiator+same, "no longer admit it")
+	b.refused(host, share+homeInitiator+" --write-through", "change the portal")
+	b.refused(host, share+homeInitiator+" --portal 127.0.0.1:3261", "change --write-through")
+	b.refused(host, share+homeInitiator+same+" --secret-file "+file, "change the secret")
+	b.refused(node, share+siteInitiator+" --test", "no longer admit it")
+	b.ok(host, share+homeInitiator+same+" --initiator "+siteInitiator)
+	b.refused(host, "group remove GROUP --force", "configuration file")
+	b.shows(host, home.Target, 1)
+	atHost.locked(func() { atHost.down = true })
 	b.refused(host, "disk unshare GROUP a", homeInitiator)
+	atHost.locked(func() { atHost.down = false })
 	b.refused(node, "disk unshare GROUP a --test", testInitiator)
 	b.ok(node, "disk unshare GROUP a --test --force --json", `"changed":true`)
 

@@ -7,13 +7,12 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/share/sharing"
 )
 
@@ -28,9 +27,11 @@ is shared, this command or the failover prints the PowerShell commands that conn
 
 Each run replaces the share's settings, but keeps its CHAP secret unless you give a new one. The
 first run generates a secret, which is shown only once. The CHAP user name is the initiator's name.
+It refuses a disk that has other clients, and settings that would cut off a logged-in initiator.
 
 The target's name changes at each failover, failback, rollback, takeover and test, so initiators
-must then be connected again. It stays the same across restarts and moves.`,
+must then be connected again. It also changes when the node that serves the disk reboots. It stays
+the same across moves, restarts of redoubtd, and reboots of the host.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) (err error) {
 			if len(r.Initiators) == 0 {
 				return usage(c, "add --initiator IQN; on Windows, (Get-InitiatorPort -ConnectionType iSCSI).NodeAddress shows the name", "no initiator is named")
@@ -87,30 +88,24 @@ secondary site have separate settings, so run it on the host and on a node to re
 	return c
 }
 
-// awaitShares returns the shares of a group's production at the secondary site once they have started.
+// awaitShares waits until the shares of a group's production at the secondary site work, and returns them.
 func (a *app) awaitShares(ctx context.Context, group string) (shares []*adminv1.Share) {
-	ctx, cancel := context.WithTimeout(ctx, sharing.StartTimeout)
-	defer cancel()
-	for range uptime.NowAndEvery(ctx, 250*time.Millisecond) {
-		r, err := ask(ctx, a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{Group: group})
-		if err != nil || len(r.Groups) == 0 { // The failover stands, and status shows the shares later.
-			break
+	return sharing.Started(ctx, func(ctx context.Context) []*adminv1.Share {
+		if r, _ := ask(ctx, a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{Group: group}); len(r.GetGroups()) > 0 { // The failover stands without an answer.
+			shares = slices.DeleteFunc(r.Groups[len(r.Groups)-1].Shares, (*adminv1.Share).GetTest) // A host's view comes first.
 		}
-		shares = slices.DeleteFunc(r.Groups[len(r.Groups)-1].Shares, (*adminv1.Share).GetTest) // A host's view comes first.
-		if !sharing.Starting(shares) {
-			break
-		}
-	}
-	return shares
+		return shares
+	})
 }
 
-func sharesOf(x *adminv1.Export) (out []*adminv1.Share) {
-	for _, d := range x.GetDisks() {
-		if d.Share != nil {
-			out = append(out, d.Share)
-		}
+// shareFailure fails a command that has opened a group's disks if one of their shares does not work.
+// The command has already given the cause as a warning.
+func shareFailure(group string, shares []*adminv1.Share) error {
+	if sharing.Problem(shares...) == nil {
+		return nil
 	}
-	return out
+	return &redoubt.Error{Op: "share the disks of group", Object: group, Err: jobFailure{"the disks are open, but an iSCSI share does not work", redoubt.ErrState},
+		Hint: "fix the cause, and do not repeat this command: Redoubt keeps trying, and `redoubt export list " + group + "` shows the target where the disks are served"}
 }
 
 func printShares(w io.Writer, title string, shares []*adminv1.Share) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/share/sharing"
 )
 
 func exportCommand(a *app) *cobra.Command {
@@ -51,7 +52,7 @@ func printExports(w io.Writer, xs []*adminv1.Export) {
 	}
 	t.flush()
 	for _, x := range xs {
-		printShares(w, "iSCSI shares of "+x.Id, sharesOf(x))
+		printShares(w, "iSCSI shares of "+x.Id, sharing.Of(x.Disks))
 	}
 }
 
@@ -98,7 +99,7 @@ func printExport(w io.Writer, x *adminv1.Export) {
 	}
 	fields(w, "export", x.GetId(), "node", x.GetNode(), "socket", x.GetSocket())
 	printDisks(w, x.GetDisks())
-	if shares := sharesOf(x); len(shares) > 0 { // Mounting a disk that an initiator uses would damage it.
+	if shares := sharing.Of(x.GetDisks()); len(shares) > 0 { // Mounting a disk that an initiator uses would damage it.
 		printConnect(w, shares...)
 	} else if len(x.GetMountCommands()) > 0 {
 		fmt.Fprintf(w, "\nto mount the disks, run this as root on %s:\n  %s\nto unmount them:\n  %s\n",

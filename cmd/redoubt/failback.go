@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -18,8 +19,8 @@ import (
 func failbackCommand(a *app) *cobra.Command {
 	var noMachine, unproven, force, dryRun, allSteps, createVM bool
 	var rescueAddress string
-	c := groupCall(a, "failback GROUP", "move production back to the protected host without losing writes",
-		`Run it on a secondary node while reverse replication is running, or with --all-steps. It first verifies by checksums, while clients
+	c := &cobra.Command{Use: "failback GROUP", Short: "move production back to the protected host without losing writes", Args: args("GROUP"),
+		Long: `Run it on a secondary node while reverse replication is running, or with --all-steps. It first verifies by checksums, while clients
 keep writing, that the host's disks match the production disks and the newest recovery point. Then it stops writes at
 the secondary site, replicates the rest, and makes the host's disks writable. After a planned failover it
 waits for reverse replication to start automatically. Ctrl-C does not cancel the job.
@@ -30,17 +31,7 @@ and started on the host. If it does not start there, the command fails, and a VM
 
 A whole server fails back through a rescue system. If it is matched to a VMware VM, --all-steps boots that system through
 vCenter, and succeeds once the server runs again. This overwrites the VM's disks, including the writes that an unplanned
-failover lost. The site continues after Ctrl-C or the failure of a node; "redoubt job cancel GROUP" stops it and cleans up.`,
-		(*admin.Client).Failback,
-		func(g string) *adminv1.FailbackRequest {
-			return &adminv1.FailbackRequest{Group: g, NoMachine: noMachine, Unproven: unproven, Force: force}
-		},
-		func(w io.Writer, r *adminv1.FailbackResponse) {
-			label, down := downtime(r.PausedMs, r.OutageMs)
-			fmt.Fprintf(w, "%s accepts writes again from position %s, in epoch %d; %s %s\n", r.Writer, position(r.Position), r.Epoch, label, down)
-			printConnect(w, r.Shares...)
-		})
-	failBack := c.RunE
+failover lost. The site continues after Ctrl-C or the failure of a node; "redoubt job cancel GROUP" stops it and cleans up.`}
 	c.RunE = a.runE(func(c *cobra.Command, args []string) error {
 		if !allSteps && (createVM || rescueAddress != "") {
 			return usage(c, "add --all-steps", "--create-vm and --rescue-address apply only to a failback with all steps")
@@ -61,7 +52,15 @@ failover lost. The site continues after Ctrl-C or the failure of a node; "redoub
 				return err
 			}
 		}
-		return failBack(c, args)
+		r, err := ask(c.Context(), a, (*admin.Client).Failback, &adminv1.FailbackRequest{Group: args[0], NoMachine: noMachine, Unproven: unproven, Force: force})
+		if err != nil {
+			return err
+		}
+		return cmp.Or(a.show(r, func(w io.Writer) {
+			label, down := downtime(r.PausedMs, r.OutageMs)
+			fmt.Fprintf(w, "%s accepts writes again from position %s, in epoch %d; %s %s\n", r.Writer, position(r.Position), r.Epoch, label, down)
+			printConnect(w, r.Shares...)
+		}), shareFailure(args[0], r.Shares))
 	})
 	dryRunChecksFlag(c, &dryRun)
 	c.Flags().BoolVar(&noMachine, "no-machine", false, "move only the disks: do not shut the VM down first, and do not start it on the host")

@@ -40,8 +40,9 @@ var criticalCodes = []struct{ owner, codes, steps string }{
 	{"t2", "no-room", "fill t2 data"},
 	{"t2", "key-missing", "truncate-file t2 identity/storage.key; start t2"},
 
-	// These need libvirt, vCenter, a script, a loop device, gigabytes of data, a failing disk or a bug, so they are planted.
+	// These need libvirt, vCenter, LIO, a script, a loop device, gigabytes of data, a failing disk or a bug, so they are planted.
 	{"s1", "image-in-use machine snapshot-failed", "health plant-in-group s1 CODES"},
+	{"s1", "share-failed", "health plant-in-group s1 CODES"},
 	{"s1", "unapplied-writes", "health plant s1 CODES"},
 	{"r1", "relay-room", "with-relay; health plant r1 CODES"},
 	{"t2", "check-failed data-unreachable healing machine-unfit mass-encryption no-new-points server-off share vm-failback", "health plant-in-group t2 CODES"},

@@ -66,6 +66,7 @@ Ctrl-C does not cancel the job: use "redoubt failover cancel".`,
 					return l.failure
 				}
 				r.Shares = a.awaitShares(c.Context(), j.Group)
+				l.unshared = shareFailure(j.Group, r.Shares)
 				a.warn(sharing.Warnings(r.Shares))
 				r.Warnings = append(r.Warnings, sharing.Warnings(r.Shares)...)
 				if r.Placement != nil { // The outage has ended only now. The failover stands without the figure.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -114,9 +115,13 @@ func (r *rollback) run(ctx context.Context) error {
 	}
 	a.warn(slices.DeleteFunc(slices.Clone(out.Warnings), func(w string) bool { return slices.Contains(r.warned, w) }))
 	out.Failback.Warnings = out.Warnings
-	return a.show(out.Failback, func(w io.Writer) {
+	return cmp.Or(a.show(out.Failback, func(w io.Writer) {
 		fmt.Fprintf(w, "rolled %s back to recovery point %s (%s); sent %s; %s accepts writes again\n", id, r.point.Point, stamp(r.point.Time), iec(out.SentBytes), r.group.Source)
 		printConnect(w, out.Failback.Shares...)
-		fmt.Fprintf(w, "\nnext: attach the disks or start the VM on the host; redoubt branch list %s shows the replaced data\n", id)
-	})
+		next := "attach the disks or start the VM on the host"
+		if len(out.Failback.Shares) > 0 { // Attaching a disk that an initiator uses would damage it.
+			next = "connect the initiators to the new targets"
+		}
+		fmt.Fprintf(w, "\nnext: %s; redoubt branch list %s shows the replaced data\n", next, id)
+	}), shareFailure(id, out.Failback.Shares))
 }

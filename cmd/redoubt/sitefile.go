@@ -38,6 +38,10 @@ of hosts, retention, locks and archive settings. In place of each secret, it nam
 			if err != nil {
 				return err
 			}
+			status, _ := ask(c.Context(), a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{}) // The file is useful without the warning.
+			if slices.ContainsFunc(status.GetGroups(), func(g *adminv1.Group) bool { return len(g.Shares) > 0 }) {
+				a.warn([]string{"the file does not have the iSCSI shares; redoubt group show lists them, and redoubt disk share sets them up on another site"})
+			}
 			if a.json {
 				return a.printJSON(map[string]string{"text": string(text)})
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/share/sharing"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
@@ -28,6 +29,7 @@ type launch struct {
 
 	placement *adminv1.Placement
 	failure   error
+	unshared  error // why the disks that are open cannot be used over iSCSI
 }
 
 func (l *launch) flags(c *cobra.Command) {
@@ -46,7 +48,7 @@ func (l *launch) follow(ctx context.Context, x *adminv1.Export) {
 	if x == nil {
 		return
 	}
-	l.failure = l.wait(ctx, x)
+	l.failure, l.unshared = l.wait(ctx, x), shareFailure(x.Group, sharing.Of(x.Disks))
 	l.placement = x.Placement
 	if l.screenshot != "" && (l.failure == nil || x.Placement.GetState() == states.PlacementUnproven) {
 		l.failure = cmp.Or(l.failure, l.screenshot.fetch(ctx, l.app, &adminv1.GetScreenshotRequest{Group: x.Group, Export: x.Id}))
@@ -91,8 +93,9 @@ func (l *launch) followProduction(ctx context.Context, group string) *adminv1.Pl
 }
 
 // end takes the result of printing the answer. A VM that did not start fails the command, except
-// for a test failover without a screenshot.
+// for a test failover without a screenshot. So does a share that does not work.
 func (l *launch) end(printed error) error {
+	printed = cmp.Or(printed, l.unshared)
 	if !l.test || l.screenshot != "" {
 		return cmp.Or(printed, l.failure)
 	}

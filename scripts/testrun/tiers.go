@@ -154,7 +154,7 @@ var tiers = []*group{
 	// The daemons' side of iSCSI shares, with a stand-in for the agent.
 	{
 		tier:  system,
-		tests: map[string]string{"systest": `TestShareAfterATakeover TestShareIdentityFollowsTheGeneration TestShareSettings`},
+		tests: map[string]string{"systest": `TestShareAfterATakeover TestShareIdentityFollowsTheGeneration TestShareSettings TestShareThatDoesNotStart`},
 	},
 	// All other scenarios with the real daemons.
 	{

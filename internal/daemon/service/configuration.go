@@ -96,8 +96,6 @@ func (s *configuration) DeleteGroup(ctx context.Context, r *adminv1.DeleteGroupR
 	if err != nil {
 		return nil, err
 	}
-	_, resume := s.node.Shares.Withdraw(redoubt.GroupID(r.GetGroup()))
-	defer resume()
 	g, left, err := s.node.Groups.Delete(ctx, r.GetGroup(), caller(ctx), r.GetForce())
 	if err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/effect"
+	"github.com/redoubt-dr/redoubt/internal/share/sharing"
 	"github.com/redoubt-dr/redoubt/source"
 )
 
@@ -123,7 +124,8 @@ func (s *groups) GrowDisk(ctx context.Context, r *adminv1.GrowDiskRequest) (*adm
 			return nil, err
 		}
 		effect.Note(ctx, before.Size != r.GetSize())
-		return &adminv1.GrowDiskResponse{Before: before.Size, After: r.GetSize(), Clients: uint32(in.Clients(before.Name)), FailedOver: true}, nil
+		return &adminv1.GrowDiskResponse{Before: before.Size, After: r.GetSize(), FailedOver: true,
+			Clients: sharing.OtherClients(in.Clients(before.Name), before.ID, s.target.Shares.SharesOf(in))}, nil
 	}
 	g, err := s.source.Group(id)
 	if err != nil {
@@ -134,7 +136,8 @@ func (s *groups) GrowDisk(ctx context.Context, r *adminv1.GrowDiskRequest) (*adm
 		return nil, err
 	}
 	effect.Note(ctx, o.Before.Size != o.After.Size)
-	return &adminv1.GrowDiskResponse{Before: o.Before.Size, After: o.After.Size, CopyBytes: o.CopyBytes, Clients: uint32(g.Status().Clients[o.After.Name])}, nil
+	return &adminv1.GrowDiskResponse{Before: o.Before.Size, After: o.After.Size, CopyBytes: o.CopyBytes,
+		Clients: sharing.OtherClients(g.Status().Clients[o.After.Name], o.After.ID, s.node.Shares.Shares(g))}, nil
 }
 
 // RemoveDisk takes a disk out of its group.

@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/monitor/events"
+	"github.com/redoubt-dr/redoubt/internal/share/sharing"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
@@ -283,7 +284,7 @@ func (p planSite) failback(ctx context.Context, m plan.Move) error {
 	r, err := ask(ctx, p.router, "Failback", &adminv1.FailbackRequest{Group: req, NoMachine: m.NoMachine}, p.failovers.Failback)
 	if err == nil {
 		plan.Warn(ctx, r.Warnings...)
-		return nil
+		return sharing.Problem(r.Shares...)
 	}
 	if errors.Is(err, redoubt.ErrState) { // For example, the disks are back but the VM did not start.
 		return err
@@ -294,9 +295,13 @@ func (p planSite) failback(ctx context.Context, m plan.Move) error {
 	return err
 }
 
-// confirmFailback checks the disks and the VM after a failback whose result the run has not received.
+// confirmFailback checks the disks, their shares and the VM after a failback whose result the run has not received.
 func (p planSite) confirmFailback(ctx context.Context, m plan.Move, g catalog.Group) error {
-	if _, err := p.failovers.hostServes(ctx, g.ID); err != nil || m.NoMachine || !dispatch.IsMachine(g.Disks) {
+	disks, err := p.failovers.hostServes(ctx, g.ID)
+	if err == nil {
+		err = sharing.Problem(p.failovers.awaitHostShares(ctx, g.ID, disks)...)
+	}
+	if err != nil || m.NoMachine || !dispatch.IsMachine(g.Disks) {
 		return err
 	}
 	return p.failovers.confirmStart(ctx, g.ID, startCheck{mayStayOff: true})

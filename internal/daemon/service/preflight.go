@@ -16,12 +16,12 @@ import (
 // state. A planned failover and a failback run their list before they change anything. An unplanned
 // failover must not wait, so only CheckFailover runs its list, in which a check fails only where
 // the failover itself would. Both call export.Manager.CheckPoint. The checks are in
-// preflight_checks.go, preflight_machine.go, failback_loader.go, suspicion.go and addresses.go.
+// preflight_checks.go, preflight_machine.go, failback_loader.go, suspicion.go, addresses.go and shares.go.
 var checkLists = map[catalog.JobKind][]func(*preflight, context.Context){
 	catalog.JobPlanned: {(*preflight).checkSuspicion, (*preflight).checkNode, (*preflight).checkRoom, (*preflight).checkCopies,
-		(*preflight).checkSource, (*preflight).checkMachineAtHome, (*preflight).checkRunners, (*preflight).checkAddresses},
+		(*preflight).checkSource, (*preflight).checkMachineAtHome, (*preflight).checkRunners, (*preflight).checkAddresses, (*preflight).checkShares},
 	catalog.JobUnplanned: {(*preflight).checkNode, (*preflight).checkRoom, (*preflight).checkPoint,
-		(*preflight).checkLoss, (*preflight).checkPowerOff, (*preflight).checkRunners, (*preflight).checkAddresses},
+		(*preflight).checkLoss, (*preflight).checkPowerOff, (*preflight).checkRunners, (*preflight).checkAddresses, (*preflight).checkShares},
 	catalog.JobFailback: {(*preflight).checkNode, (*preflight).checkProduction, (*preflight).checkMachineAtRunner,
 		(*preflight).checkOldPrimary, (*preflight).checkLoader, (*preflight).checkAddressesAtHome},
 }

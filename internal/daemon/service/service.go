@@ -179,7 +179,7 @@ func New(n Node, src Source, t *Target) *Service {
 		diagnosis:   &diagnosis{roles: both, status: st},
 		inventory:   &inventory{roles: both},
 		hostDisks:   &hostDisks{both},
-		shares:      &shares{roles: both, site: here},
+		shares:      &shares{roles: both, home: st.primary, site: here},
 		bookmarks:   &bookmarks{both},
 		points:      ps,
 		files:       ps.files,

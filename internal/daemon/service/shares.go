@@ -2,15 +2,17 @@ package service
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/share/sharing"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/plan"
 	"github.com/redoubt-dr/redoubt/source"
@@ -20,6 +22,7 @@ import (
 // shares answers the requests about iSCSI shares.
 type shares struct {
 	*roles
+	home *primary
 	site *secondary
 }
 
@@ -49,10 +52,27 @@ func (s *shares) ShareDisk(ctx context.Context, r *adminv1.ShareDiskRequest) (*a
 	case dispatch.IsMachine(g.Disks), own != nil && dispatch.IsMachine(own.Disks()):
 		return nil, &redoubt.Error{Op: "share a disk of group", Object: r.GetGroup(), Err: fmt.Errorf("the disks belong to a VM or a server, which must be their only user: %w", redoubt.ErrState),
 			Hint: "protect a separate disk with `redoubt protect`, and share that"}
+	case !r.GetTest() && !retryFor(ctx, reconnectWait, func() bool { return !s.usedUnshared(ctx, own, g, r.GetDisk()) }): // A client may be leaving.
+		return nil, &redoubt.Error{Op: "share disk", Object: r.GetDisk(), Err: fmt.Errorf("it has NBD clients, and a second writer would damage its file system: %w", redoubt.ErrState),
+			Hint: "stop the clients, or unmount the disk and run `redoubt disk detach`"}
 	case own != nil:
 		return s.node.Shares.Share(ctx, own, r)
 	}
 	return s.target.Shares.Share(ctx, g, r, s.checkNode)
+}
+
+// usedUnshared reports whether a production disk that is not shared yet has clients that can write.
+func (s *shares) usedUnshared(ctx context.Context, own *source.Group, g catalog.Group, disk string) bool {
+	var exports []*adminv1.Export
+	if own != nil {
+		exports = s.home.exports(own.Served().Group)
+	} else if node, ok := states.Writer(g.Writer).Node(); ok {
+		exports, _ = planSite{secondary: s.site, peers: s.peers}.exportsAt(ctx, redoubt.NodeID(node), g.ID) // A node that is down has no clients.
+		exports = slices.DeleteFunc(exports, func(x *adminv1.Export) bool { return x.Kind != string(export.KindFailover) })
+	}
+	return slices.ContainsFunc(exports, func(x *adminv1.Export) bool {
+		return slices.ContainsFunc(x.Disks, func(d *adminv1.Disk) bool { return d.Name == disk && d.Share == nil && d.Clients > 0 && !d.ReadOnly })
+	})
 }
 
 func (s *shares) checkNode(ctx context.Context, node redoubt.NodeID, portal netip.AddrPort) error {
@@ -84,17 +104,8 @@ func (s *shares) UnshareDisk(ctx context.Context, r *adminv1.UnshareDiskRequest)
 	} else if own != nil {
 		return out, s.node.Shares.Unshare(ctx, own, r)
 	}
-	var tests []*adminv1.Export
-	for _, n := range s.target.Node.Catalog().Nodes() {
-		if r.GetTest() && n.State.Member() {
-			list, err := planSite{secondary: s.site, peers: s.peers}.exportsAt(ctx, n.ID, g.ID)
-			if err != nil {
-				out.Warnings = append(out.Warnings, fmt.Sprintf("node %s does not respond; it stops sharing its test failovers when it is back", n.ID))
-			}
-			tests = append(tests, slices.DeleteFunc(list, func(x *adminv1.Export) bool { return x.Kind != string(export.KindTest) })...)
-		}
-	}
-	return out, s.target.Shares.Unshare(ctx, g, r, tests)
+	out.Warnings, err = s.target.Shares.Unshare(ctx, g, r)
+	return out, err
 }
 
 // refuseShared refuses to take a shared disk away from this host. An empty disk stands for any of the group.
@@ -110,73 +121,86 @@ func (n Node) refuseShared(op, group, disk string) error {
 	return nil
 }
 
-func sharesOf(disks []*adminv1.Disk) (out []*adminv1.Share) {
-	for _, d := range disks {
-		if d.Share != nil {
-			out = append(out, d.Share)
+// checkShares checks that this node could share the disks. An unplanned failover goes ahead anyway.
+func (p *preflight) checkShares(ctx context.Context) {
+	disks, err := p.target.Shares.CheckProduction(ctx, p.g)
+	if err == nil {
+		if len(disks) > 0 {
+			p.pass("shares", "%s can share %s over iSCSI", p.node.Name, strings.Join(disks, ", "))
+		}
+		return
+	}
+	text := fmt.Sprintf("%s could not share the disks over iSCSI: %s", p.node.Name, errtext.WithHint(err))
+	const hint = "fix that, or choose another node with --node"
+	if p.kind == catalog.JobPlanned {
+		p.refuse("shares", redoubt.ErrState, text, hint)
+	} else {
+		p.warn("shares", text, hint)
+	}
+}
+
+// hostShares returns the shares of a group's host.
+func (s *failovers) hostShares(ctx context.Context, id redoubt.GroupID) (shares []*adminv1.Share, _ error) {
+	r, err := callHost(ctx, s.peers, sourcePatience, client.ListExports, &adminv1.ListExportsRequest{Group: string(id)})
+	for _, x := range r.GetExports() {
+		if x.Kind == "production" {
+			shares = sharing.Of(x.Disks)
 		}
 	}
-	return out
+	return shares, err
 }
 
-// awaitHostShares returns the shares of a host's disks once they have started.
+// awaitHostShares waits until the shares of the disks that a host has just described work, and returns them.
 func (s *failovers) awaitHostShares(ctx context.Context, id redoubt.GroupID, disks []*adminv1.Disk) []*adminv1.Share {
-	if sharing.Starting(sharesOf(disks)) {
-		retryFor(ctx, sharing.StartTimeout, func() bool {
-			if now, err := s.readAtHost(ctx, id); err == nil {
-				disks = now
+	shares := sharing.Of(disks)
+	return sharing.Started(ctx, func(ctx context.Context) []*adminv1.Share {
+		if sharing.Problem(shares...) != nil {
+			if now, err := s.hostShares(ctx, id); err == nil {
+				shares = now
 			}
-			return !sharing.Starting(sharesOf(disks))
-		})
-	}
-	return sharesOf(disks)
+		}
+		return shares
+	})
 }
 
-// productionShares returns the site's shares of a group once they have started.
-func (p planSite) productionShares(ctx context.Context, id redoubt.GroupID) (shares []*adminv1.Share) {
-	retryFor(ctx, sharing.StartTimeout, func() bool {
-		g, _ := p.target.Node.Catalog().Group(id)
-		shares = sharing.Messages(p.target.Shares.Shares(g))
-		return !sharing.Starting(shares)
-	})
-	return shares
+func (p planSite) productionShares(id redoubt.GroupID) []*adminv1.Share {
+	g, _ := p.target.Node.Catalog().Group(id)
+	return sharing.Messages(p.target.Shares.Shares(g))
 }
 
 // awaitShares fails unless the shares of an export work. A test failover has already waited for its own.
-func (p planSite) awaitShares(ctx context.Context, x *adminv1.Export) (err error) {
-	shares := sharesOf(x.GetDisks())
-	if x.GetKind() == string(export.KindFailover) {
-		shares = p.productionShares(ctx, redoubt.GroupID(x.Group))
+func (p planSite) awaitShares(ctx context.Context, x *adminv1.Export) error {
+	if x.GetKind() != string(export.KindFailover) {
+		return sharing.Problem(sharing.Of(x.GetDisks())...)
 	}
-	for _, s := range shares {
-		err = errors.Join(err, sharing.Problem(s))
-	}
-	return err
+	return sharing.Problem(sharing.Started(ctx, func(context.Context) []*adminv1.Share { return p.productionShares(redoubt.GroupID(x.Group)) })...)
 }
 
-// Shares implements plan.Sharer. It asks other daemons only about groups that the site has settings for.
+// Shares implements plan.Sharer. A daemon that does not respond is an error only for a group that
+// the site has settings for, so that plans without shares do not depend on it.
 func (p planSite) Shares(ctx context.Context, m plan.Move) (out []plan.Share, err error) {
 	g, _ := p.target.Node.Catalog().Group(m.Group)
+	used := p.target.Shares.Used(g)
 	var shares []*adminv1.Share
 	switch {
-	case !p.target.Shares.Used(g):
-	case m.Kind == catalog.RunTest:
+	case m.Direction == catalog.RunFailback && !dispatch.IsMachine(g.Disks):
+		shares, err = p.failovers.hostShares(ctx, m.Group)
+	case used && m.Kind == catalog.RunTest:
 		var list []*adminv1.Export
 		list, err = p.exportsAt(ctx, m.Node, m.Group)
 		if i := slices.IndexFunc(list, func(x *adminv1.Export) bool { return x.Label == m.Run }); i >= 0 {
-			shares = sharesOf(list[i].Disks)
+			shares = sharing.Of(list[i].Disks)
 		}
-	case m.Direction == catalog.RunFailback:
-		var disks []*adminv1.Disk
-		disks, err = p.failovers.readAtHost(ctx, m.Group)
-		shares = p.failovers.awaitHostShares(ctx, m.Group, disks)
-	default:
-		shares = p.productionShares(ctx, m.Group)
+	case used:
+		shares = p.productionShares(m.Group)
+	}
+	if err != nil && used {
+		return nil, err
 	}
 	for _, s := range shares {
-		if err = errors.Join(err, sharing.Problem(s)); s.State == sharing.StateReady {
+		if s.State == sharing.StateReady {
 			out = append(out, plan.Share{Disk: s.Disk, Portal: s.Portal, Target: s.Target})
 		}
 	}
-	return out, err
+	return out, nil
 }

@@ -159,6 +159,10 @@ func (h *Host) Share(ctx context.Context, g *source.Group, r *adminv1.ShareDiskR
 	}
 	secret, generated := chooseSecret(r, present)
 	changes := !next.sameAs(old) || secret != present
+	h.sync(ctx)
+	if err := mayReplace(old, next, secret != present, h.o.Name, h.reports(exportKey{group: x.Group})); err != nil {
+		return nil, err
+	}
 	listen, _ := next.portal(h.o.Name, h.o.Advertise)
 	if err := errors.Join(effect.Permit(ctx, changes), h.Check(ctx, listen)); err != nil {
 		return nil, err

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/share/agent"
@@ -226,12 +225,29 @@ func (s *Site) productionReports(id redoubt.GroupID) []report {
 	}
 }
 
+// liveReports returns those of this node's test failovers of a group, or else those of its production,
+// unless the portal does not respond, and its reports may be outdated.
+func (s *Site) liveReports(g catalog.Group, test bool) (out []report) {
+	if test {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, l := range s.luns {
+			if l.group == g.ID && l.test != "" {
+				out = append(out, l.report)
+			}
+		}
+	} else if p := portalOf(s.node.Catalog(), g); p != nil && s.node.Alive(p.Node) {
+		out = s.productionReports(g.ID)
+	}
+	return out
+}
+
 // status returns the state of production's share. Settings for tests count as stored.
 func (s *Site) status(id redoubt.GroupID, x *settings) Status {
 	c := s.node.Catalog()
 	g, _ := c.Group(id)
 	serving, failedOver := states.Writer(g.Writer).Node()
-	if x.Test || !failedOver || !slices.ContainsFunc(g.Disks, func(d redoubt.Disk) bool { return d.ID == x.Disk }) {
+	if x.Test || !failedOver || !x.inGroup(g) {
 		return x.stored()
 	}
 	p := portalOf(c, g)
@@ -261,16 +277,4 @@ func (s *Site) Withdraw(in *export.Instance) (initiators []string, resume func()
 		}
 		return s.productionReports(in.Group)
 	})
-}
-
-// sessionsOf returns the sessions of exports, as far as mayUnshare needs them.
-func sessionsOf(exports []*adminv1.Export) (out []report) {
-	for _, x := range exports {
-		for _, d := range x.GetDisks() {
-			for _, s := range d.GetShare().GetSessions() {
-				out = append(out, report{Disk: redoubt.DiskID(d.Id), Sessions: []agent.Session{{Initiator: s.Initiator, Address: s.Address}}})
-			}
-		}
-	}
-	return out
 }

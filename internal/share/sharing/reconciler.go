@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"net"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,7 +14,6 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/share/agent"
 )
@@ -28,6 +25,8 @@ const (
 	agentWait = time.Second
 	// withdrawTimeout is how long a fence waits for initiators to be logged out.
 	withdrawTimeout = 10 * time.Second
+	// retryTimeout is how long a failover waits for the agent to retry a share that has failed.
+	retryTimeout = 10 * time.Second
 	// StartTimeout is how long a command waits for a share to start or to be removed.
 	StartTimeout = time.Minute
 )
@@ -178,6 +177,9 @@ func (r *reconciler) record(luns []lun, statuses []agent.Status, err error) {
 	for i := range luns {
 		l := &luns[i]
 		st := byTarget[l.share.Target]
+		if old := before[l.share.Target]; err != nil { // The kernel keeps the sessions while the agent is down.
+			st.Connections, st.Sessions = old.Connections, old.Sessions
+		}
 		l.report.Connections, l.report.Sessions = st.Connections, st.Sessions
 		switch {
 		case l.report.State != agent.Starting: // It was not in the list.
@@ -267,14 +269,4 @@ func (r *reconciler) awaitRemoval(ctx context.Context, s *settings, reports func
 	}
 	return &redoubt.Error{Op: opUnshare, Object: s.Name, Err: fmt.Errorf("the settings were deleted, but the iSCSI target may still exist: %w", redoubt.ErrUnavailable),
 		Hint: "it is removed as soon as the agent responds; run `journalctl -u redoubt-share` on the computer that has the portal"}
-}
-
-// Check fails if this computer could not share a disk at a portal.
-func (r *reconciler) Check(ctx context.Context, portal netip.AddrPort) error {
-	l, err := net.Listen("tcp", netip.AddrPortFrom(portal.Addr(), 0).String()) // The kernel's target may have the port itself.
-	if err != nil {
-		return &redoubt.Error{Op: "listen on portal", Object: portal.String(), Err: errors.New(errtext.Describe(err)),
-			Hint: "give an address that " + r.o.Name + " has; at the secondary site, give each node its own with --portal NODE=IP"}
-	}
-	return errors.Join(l.Close(), r.client().Check(ctx))
 }

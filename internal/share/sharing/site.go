@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -77,6 +76,10 @@ func (s *Site) Used(g catalog.Group) bool {
 	return len(list) > 0
 }
 
+func (x *settings) inGroup(g catalog.Group) bool {
+	return slices.ContainsFunc(g.Disks, func(d redoubt.Disk) bool { return d.ID == x.Disk })
+}
+
 // label binds a sealed secret to its share.
 func (x *settings) label(g catalog.Group) string {
 	return fmt.Sprintf("share %s %d %t", g.UUID, x.Disk, x.Test)
@@ -111,9 +114,6 @@ func (s *Site) replace(ctx context.Context, g catalog.Group, old, next *settings
 	})
 }
 
-// A NodeCheck calls Check on a node, which may be this one.
-type NodeCheck func(ctx context.Context, node redoubt.NodeID, portal netip.AddrPort) error
-
 // Share stores the settings of a share. If the disk is production at this site, it waits until the
 // share works; if it does not, the earlier settings stay.
 func (s *Site) Share(ctx context.Context, g catalog.Group, r *adminv1.ShareDiskRequest, check NodeCheck) (*adminv1.ShareDiskResponse, error) {
@@ -135,8 +135,12 @@ func (s *Site) Share(ctx context.Context, g catalog.Group, r *adminv1.ShareDiskR
 	if err := effect.Permit(ctx, changes); err != nil {
 		return nil, err
 	}
+	s.sync(ctx)
+	if err := mayReplace(old, next, secret != present, cmp.Or(s.status(g.ID, next).Node, s.o.Name), s.liveReports(g, next.Test)); err != nil {
+		return nil, err
+	}
 	out := &adminv1.ShareDiskResponse{}
-	if out.Warnings, err = s.checkNodes(ctx, next, check, atSite(g) && !next.Test); err != nil {
+	if out.Warnings, err = s.checkNodes(ctx, g, next, check); err != nil {
 		return nil, err
 	}
 	if secret != "" {
@@ -164,55 +168,24 @@ func (s *Site) Share(ctx context.Context, g catalog.Group, r *adminv1.ShareDiskR
 	return out, nil
 }
 
-// checkNodes fails if a node could not share the disk, since a failover may choose any of them. That
-// is only a warning if the node is down, or if the disk is needed now, and only one node matters.
-func (s *Site) checkNodes(ctx context.Context, x *settings, check NodeCheck, needed bool) (warnings []string, _ error) {
-	c := s.node.Catalog()
-	for name := range x.Portals {
-		if n, ok := c.Node(redoubt.NodeID(name)); name != "" && (!ok || !n.State.Member()) {
-			return nil, invalid("run `redoubt node list` to see the nodes", "the site has no node %.100q", name)
-		}
-	}
-	for _, n := range c.Nodes() {
-		if !n.State.Member() {
-			continue
-		}
-		if !s.node.Alive(n.ID) {
-			warnings = append(warnings, fmt.Sprintf("node %s does not respond, and was not checked; run this command again when it is back", n.ID))
-			continue
-		}
-		listen, _ := x.portal(string(n.ID), n.Addr)
-		if err := check(ctx, n.ID, listen); err != nil && needed {
-			warnings = append(warnings, fmt.Sprintf("node %s could not share the disk: %v", n.ID, err))
-		} else if err != nil {
-			return nil, &redoubt.Error{Op: opShare, Object: x.Name, Err: fmt.Errorf("node %s could not share it: %w", n.ID, err), Hint: redoubt.Hint(err)}
-		}
-	}
-	return warnings, nil
-}
-
-// Unshare deletes the settings of a share, and waits until production's target is gone. For the
-// settings of tests, the caller passes the group's test failovers on all nodes.
-func (s *Site) Unshare(ctx context.Context, g catalog.Group, r *adminv1.UnshareDiskRequest, tests []*adminv1.Export) error {
+// Unshare deletes the settings of a share, and waits until production's target is gone.
+func (s *Site) Unshare(ctx context.Context, g catalog.Group, r *adminv1.UnshareDiskRequest) (warnings []string, _ error) {
 	list, err := settingsOf(s.node.Catalog(), g)
 	if err != nil {
-		return err
-	}
-	reports := func() []report {
-		if r.GetTest() {
-			return nil
-		}
-		return s.productionReports(g.ID)
+		return nil, err
 	}
 	s.sync(ctx)
-	old := list.named(r.GetDisk(), r.GetTest())
-	if err := mayUnshare(r, old, append(reports(), sessionsOf(tests)...)); err != nil {
-		return err
+	old, reports := list.named(r.GetDisk(), r.GetTest()), func() []report { return s.liveReports(g, r.GetTest()) }
+	if err := mayUnshare(r, old, reports()); err != nil {
+		return nil, err
 	}
 	if err := s.replace(ctx, g, old, nil); err != nil {
-		return err
+		return nil, err
 	}
-	return s.awaitRemoval(ctx, old, reports)
+	if p := portalOf(s.node.Catalog(), g); p != nil && !r.GetTest() && !s.node.Alive(p.Node) {
+		warnings = append(warnings, fmt.Sprintf("node %s, which has the portal, does not respond; it removes the target when it is back", p.Node))
+	}
+	return warnings, s.awaitRemoval(ctx, old, reports)
 }
 
 // Shares returns all settings of a group. Those for production have its state.
@@ -239,11 +212,12 @@ func (s *Site) SharesOf(in *export.Instance) (out []Status) {
 
 // Await waits for the shares of an export that has just been opened, and describes those that do not work.
 func (s *Site) Await(ctx context.Context, in *export.Instance) (warnings []string) {
-	started := func() bool { return !Starting(Messages(s.SharesOf(in))) }
-	if !started() {
-		s.await(ctx, StartTimeout, started)
-	}
-	return Warnings(Messages(s.SharesOf(in)))
+	return Warnings(Started(ctx, func(ctx context.Context) []*adminv1.Share {
+		if len(s.SharesOf(in)) > 0 {
+			s.sync(ctx)
+		}
+		return Messages(s.SharesOf(in))
+	}))
 }
 
 // Health reports the shares of production, and of this node's test failovers, that do not work.

@@ -2,14 +2,17 @@ package sharing
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/share/agent"
 )
 
@@ -97,6 +100,26 @@ func Apply(disks []*adminv1.Disk, shares []Status) {
 	}
 }
 
+// OtherClients returns how many of the NBD connections to a disk are not the agent's.
+func OtherClients(connections int, disk redoubt.DiskID, shares []Status) uint32 {
+	for _, st := range shares {
+		if st.Disk == disk {
+			connections -= int(st.connections)
+		}
+	}
+	return uint32(max(connections, 0))
+}
+
+// Of returns the shares that Apply has added to disks.
+func Of(disks []*adminv1.Disk) (out []*adminv1.Share) {
+	for _, d := range disks {
+		if d.Share != nil {
+			out = append(out, d.Share)
+		}
+	}
+	return out
+}
+
 // Messages returns the shares in the schema's form.
 func Messages(shares []Status) (out []*adminv1.Share) {
 	for _, st := range shares {
@@ -109,18 +132,31 @@ func describeSession(initiator, address string) string {
 	return strings.TrimSuffix("iSCSI initiator "+initiator+" at "+address, " at ")
 }
 
-// Problem returns why a share that should work does not, or nil. s may be nil.
-func Problem(s *adminv1.Share) error {
-	if state := s.GetState(); state != StateStarting && state != StateFailed {
-		return nil
+// Problem returns why the first share that should work does not, or nil.
+func Problem(shares ...*adminv1.Share) error {
+	for _, s := range shares {
+		if s.State == StateStarting || s.State == StateFailed {
+			cause := redoubt.NewRemoteError(cmp.Or(s.Error, "the iSCSI target has not started in time"), redoubt.ErrState)
+			return &redoubt.Error{Op: opShare, Object: s.Disk, Err: cause, Hint: cmp.Or(s.Hint, "run `journalctl -u redoubt-share` on "+cmp.Or(s.Node, "the host"))}
+		}
 	}
-	cause := redoubt.NewRemoteError(cmp.Or(s.Error, "the iSCSI target has not started in time"), redoubt.ErrUnavailable)
-	return &redoubt.Error{Op: opShare, Object: s.Disk, Err: cause, Hint: cmp.Or(s.Hint, "run `journalctl -u redoubt-share` on "+cmp.Or(s.Node, "the host"))}
+	return nil
 }
 
-// Starting reports whether any of the shares is still starting.
-func Starting(shares []*adminv1.Share) bool {
-	return slices.ContainsFunc(shares, func(s *adminv1.Share) bool { return s.GetState() == StateStarting })
+// Started calls read until all shares work, and returns its last result. It gives up after
+// StartTimeout, or after retryTimeout if none is starting any more.
+func Started(ctx context.Context, read func(context.Context) []*adminv1.Share) []*adminv1.Share {
+	ctx, cancel := context.WithTimeout(ctx, StartTimeout)
+	defer cancel()
+	for starting := time.Now(); ; {
+		shares := read(ctx)
+		if slices.ContainsFunc(shares, func(s *adminv1.Share) bool { return s.State == StateStarting }) {
+			starting = time.Now()
+		}
+		if Problem(shares...) == nil || time.Since(starting) > retryTimeout || uptime.Sleep(ctx, 250*time.Millisecond) != nil {
+			return shares
+		}
+	}
 }
 
 // Warnings describes each Problem of the shares.
@@ -143,6 +179,35 @@ func mayUnshare(r *adminv1.UnshareDiskRequest, s *settings, reports []report) er
 		if report.Disk == s.Disk && len(report.Sessions) > 0 && !r.GetForce() {
 			return &redoubt.Error{Op: opUnshare, Object: s.Name, Err: fmt.Errorf("%s is logged in: %w", describeSession(report.Sessions[0].Initiator, report.Sessions[0].Address), redoubt.ErrState),
 				Hint: "take the disk offline there and disconnect it; --force logs the initiators out"}
+		}
+	}
+	return nil
+}
+
+// mayReplace refuses settings that would cut off an initiator that is logged in. node has the portal.
+func mayReplace(old, next *settings, newSecret bool, node string, reports []report) error {
+	for _, r := range reports {
+		if old == nil || r.Disk != old.Disk {
+			continue
+		}
+		before, _ := old.portal(node, "")
+		after, _ := next.portal(node, "")
+		for _, s := range r.Sessions {
+			var change string
+			switch {
+			case !slices.Contains(next.Initiators, s.Initiator):
+				change = "no longer admit it"
+			case before != after:
+				change = fmt.Sprintf("change the portal from %s to %s", before, after)
+			case old.WriteThrough != next.WriteThrough:
+				change = "change --write-through"
+			case newSecret:
+				change = "change the secret"
+			default:
+				continue
+			}
+			return &redoubt.Error{Op: opShare, Object: old.Name, Err: fmt.Errorf("%s is logged in, and the new settings would %s: %w", describeSession(s.Initiator, s.Address), change, redoubt.ErrState),
+				Hint: "the command replaces all settings, so repeat those that should stay; to change them, first disconnect the initiator, or run `redoubt disk unshare` with --force"}
 		}
 	}
 	return nil

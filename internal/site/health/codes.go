@@ -532,11 +532,11 @@ var (
 
 // Shares over iSCSI.
 var (
-	ShareFailed = define("share-failed", Warning, troubleshooting,
+	ShareFailed = define("share-failed", Critical, troubleshooting,
 		"the iSCSI share of disk {disk} does not work: {cause}", "")
 	TestShareFailed = ShareFailed.variant(Warning,
 		"the iSCSI share of disk {disk} of a test failover does not work: {cause}", "")
-	SharesUnreadable = ShareFailed.variant(Warning,
+	SharesUnreadable = ShareFailed.variant(Critical,
 		"no disk of the group is shared over iSCSI: {error}", "")
 	ShareNotAtSite = define("share-not-at-site", Warning, troubleshooting,
 		"disk {disk} would not be shared over iSCSI after a failover, because the secondary site has no initiators for it",
