@@ -29,7 +29,7 @@ type shareGuest struct {
 }
 
 // newShareGuest sets the site up outside the guest, which is faster, and then moves it in.
-func newShareGuest(t *testing.T, c guest.Contents) *shareGuest {
+func newShareGuest(t *testing.T, c guest.Contents, qemu ...string) *shareGuest {
 	r := newReader(t)
 	g := &shareGuest{guestBed: &guestBed{bed: r.bed}, machines: map[string]*site.Node{"host1": r.host, "t1": r.site.Targets[0]}, disk: r.dir + "/disk"}
 	r.noteTokens(r.run(typed{"t1", "redoubt site init"}))
@@ -44,7 +44,7 @@ func newShareGuest(t *testing.T, c guest.Contents) *shareGuest {
 	files := map[string]string{"bin/redoubt": g.static("redoubt"), "bin/redoubtd": g.static("redoubtd")}
 	maps.Copy(files, c.Files)
 	c.Files = files
-	g.adopt(guest.BootISCSI(g.patient(), g.dir, c, "", "-drive", "if=virtio,format=raw,cache=unsafe,file="+g.disk))
+	g.adopt(guest.BootISCSI(g.patient(), g.dir, c, "", append(qemu, "-drive", "if=virtio,format=raw,cache=unsafe,file="+g.disk)...))
 	t.Cleanup(g.showLogs)
 	g.guest(fmt.Sprintf("mkdir -p %[1]s /srv && mount -t ext4 -o noinit_itable /dev/vda %[1]s && mount --bind %[1]s/srv /srv", g.dir))
 	g.guest(fmt.Sprintf("ip addr add %s/32 dev lo && ip addr add %s/32 dev lo", hostPortal, nodePortal))
@@ -130,6 +130,7 @@ func (g *shareGuest) share(machine string) *adminv1.Share {
 func (g *shareGuest) login(initiator string, s *adminv1.Share, secret string) string {
 	g.Helper()
 	device := strings.TrimSpace(g.guest(fmt.Sprintf(". /iscsi.sh; iscsi_login %s %s %s '%s'", initiator, s.Target, s.Portal, secret)))
-	g.guest("echo 600 >/sys/block/" + filepath.Base(device) + "/device/timeout") // An emulated daemon can be slow to restart.
+	// An emulated daemon can be slow to restart.
+	g.guest("cd -P /sys/block/" + filepath.Base(device) + "/device && echo 600 | tee timeout ../../iscsi_session/*/recovery_tmo")
 	return device
 }

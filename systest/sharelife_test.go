@@ -20,7 +20,7 @@ const (
 	vhdxFolder  = "/mnt/v/web/Virtual Hard Disks"
 	vhdx        = "'" + vhdxFolder + "/web.vhdx'"
 	// The VHDX has a block of 4 KiB for each write. Write n fills block n with the byte n%255+1.
-	vhdxBlocks = 1024
+	vhdxBlocks = 512
 )
 
 // windowsDrill follows docs/guides/windows.md. open-iscsi, ntfs-3g and qemu-io do what Hyper-V would.
@@ -50,13 +50,14 @@ func TestWindowsGuide(t *testing.T) {
 	const packaged = "usr/share/doc/redoubt/packaging/plans/"
 	useGuestKernel(t)
 	d := &windowsDrill{blocks: readBlocks(t, "../docs/guides/windows.md"), secrets: map[string]string{}, targets: map[string]bool{}}
+	// With -icount, the guest's clock counts instructions, so a busy computer does not make its timeouts expire.
 	d.shareGuest = newShareGuest(t, guest.Contents{
 		Programs: []string{"bin/ntfs-3g", "sbin/mkntfs", "bin/qemu-img", "bin/qemu-io"},
 		Files: map[string]string{
 			packaged + "hyperv.yaml":           "../packaging/plans/hyperv.yaml",
 			packaged + "scripts/hyperv-volume": "../packaging/plans/scripts/hyperv-volume",
 		},
-	})
+	}, "-icount", "shift=0")
 	v := d.setUp()
 	d.crashTheDaemon()
 	d.rehearse()
@@ -85,7 +86,7 @@ func (d *windowsDrill) take(step int) (c typed, ok bool) {
 		return c, false
 	}
 	c, d.blocks[i].commands = d.blocks[i].commands[0], d.blocks[i].commands[1:]
-	c.line = strings.NewReplacer("500G", "64M", "800G", "96M", exampleTime, "bookmark:earlier").Replace(c.line)
+	c.line = strings.NewReplacer("500G", "24M", "800G", "32M", exampleTime, "bookmark:earlier").Replace(c.line)
 	return c, true
 }
 
@@ -159,7 +160,7 @@ func (d *windowsDrill) unmount() {
 
 func (d *windowsDrill) logout(v volume) {
 	d.Helper()
-	d.guest(fmt.Sprintf(". /iscsi.sh; iscsi_logout %s %s || [ $? = 21 ]", windowsName+v.server, v.share.Target)) // 21: open-iscsi has given the session up
+	d.guest(fmt.Sprintf(". /iscsi.sh; until iscsi_logout %s %s || [ $? = 21 ]; do sleep 0.5; done", windowsName+v.server, v.share.Target)) // 21: open-iscsi has given the session up
 }
 
 func (d *windowsDrill) disconnect(v volume) {
@@ -206,6 +207,12 @@ func (d *windowsDrill) stopWriter() {
 	d.must(err)
 }
 
+// awaitText repeats a command until it prints a text.
+func (d *windowsDrill) awaitText(machine, line, text string) {
+	d.Helper()
+	d.at(machine, fmt.Sprintf("until %s 2>&1 | grep -F '%s'; do sleep 1; done", line, text))
+}
+
 func (d *windowsDrill) awaitStored() {
 	d.Helper()
 	d.await("host1", "all writes to be stored", func(g *adminv1.Group) bool {
@@ -218,9 +225,9 @@ func (d *windowsDrill) setUp() volume {
 	out := d.step(2)
 	d.noteSecret("hv1", out)
 	v := d.connect("hv1", d.newTarget("host1", out))
-	d.guest(d.inquiry("hv1", v.share))
-	// As on Windows, the volume is the second partition. It has type 7, and reaches from 1 MiB to 64 MiB.
-	d.guest(`printf '\007\000\000\000\000\010\000\000\000\370\001\000' | dd bs=1 seek=466 conv=notrunc of=` + v.device)
+	d.guest(inquiry("hv1", d.secrets["hv1"], v.share))
+	// As on Windows, the volume is the second partition. It has type 7, and reaches from 1 MiB to 24 MiB.
+	d.guest(`printf '\007\000\000\000\000\010\000\000\000\270\000\000' | dd bs=1 seek=466 conv=notrunc of=` + v.device)
 	d.guest(`printf '\125\252' | dd bs=1 seek=510 conv=notrunc,fsync of=` + v.device)
 	d.guest(fmt.Sprintf("blockdev --rereadpt %[1]s && until [ -b %[1]s2 ]; do sleep 0.2; done && mkntfs -qQ %[1]s2", v.device))
 	d.mount(v)
@@ -250,19 +257,20 @@ func (d *windowsDrill) crashTheDaemon() {
 func (d *windowsDrill) rehearse() {
 	out := d.next(5)
 	s := d.newTarget("t1", out)
-	d.refused("hv2", s)
+	d.refused("hv2", d.secrets["hv2"], s)
+	d.refused("hv2", d.secrets["hvtest"], s)
 	d.leaveNode(d.open("hvtest", s, d.written))
 	d.step(5)
 }
 
 // inquiry returns a command that logs a server in to a target, and out again.
-func (d *windowsDrill) inquiry(server string, s *adminv1.Share) string {
-	return fmt.Sprintf("LIBISCSI_CHAP_USERNAME=%[1]s LIBISCSI_CHAP_PASSWORD='%[2]s' iscsi-inq -i %[1]s iscsi://%[3]s/%[4]s/1", windowsName+server, d.secrets[server], s.Portal, s.Target)
+func inquiry(server, secret string, s *adminv1.Share) string {
+	return fmt.Sprintf("LIBISCSI_CHAP_USERNAME=%[1]s LIBISCSI_CHAP_PASSWORD='%[2]s' iscsi-inq -i %[1]s iscsi://%[3]s/%[4]s/1", windowsName+server, secret, s.Portal, s.Target)
 }
 
-func (d *windowsDrill) refused(server string, s *adminv1.Share) {
+func (d *windowsDrill) refused(server, secret string, s *adminv1.Share) {
 	d.Helper()
-	d.refuses(d.inquiry(server, s), "Login Failed")
+	d.refuses(inquiry(server, secret, s), "Login Failed")
 }
 
 // giveUpSoon makes open-iscsi fail its requests one second after it has lost a connection, instead of
@@ -271,27 +279,41 @@ func (d *windowsDrill) giveUpSoon() {
 	d.guest("for f in /sys/class/iscsi_session/*/recovery_tmo; do echo 1 >$f; done")
 }
 
-// moveUnderLoad runs a command that takes the disk from a server that is writing to it.
-func (d *windowsDrill) moveUnderLoad(v volume, move func() string) string {
+// moveUnderLoad runs the next command of a step, which takes the disk from a server that is writing to it on a machine.
+func (d *windowsDrill) moveUnderLoad(v volume, machine string, step int) string {
 	d.Helper()
+	move, _ := d.take(step)
 	d.startWriter()
+	d.await(machine, "one client", func(g *adminv1.Group) bool {
+		return g.Disks[0].Clients == 1 && len(g.Disks[0].GetShare().GetSessions()) == 1
+	})
+	d.awaitText(machine, "redoubt group show hv", windowsName+v.server+" (logged in)")
+	d.awaitText(move.machine, move.line+" --dry-run", "in use on "+machine+" by iSCSI initiator "+windowsName+v.server)
 	d.giveUpSoon()
-	out := move()
+	d.guest("dmesg -c")
+	out := d.at(move.machine, move.line)
 	d.stopWriter()
-	d.refused(v.server, v.share)
+	if !strings.Contains(out, "could not be flushed completely: iSCSI initiator "+windowsName+v.server) {
+		d.Errorf("%s did not warn that it had logged %s out", move.line, v.server)
+	}
+	// A write that had reached the fenced disk would have been answered with a sense code.
+	if log := d.guest("dmesg"); strings.Contains(log, "Sense Key") {
+		d.Errorf("%s was not logged out before the fence:\n%s", v.server, log)
+	}
+	d.refused(v.server, d.secrets[v.server], v.share)
 	d.disconnect(v)
 	return out
 }
 
 func (d *windowsDrill) failOverAndBack(v volume) volume {
 	d.mount(v)
-	out := d.moveUnderLoad(v, func() string { return d.next(6) })
+	out := d.moveUnderLoad(v, "host1", 6)
 	s := d.newTarget("t1", out)
-	d.refused("hvtest", s)
+	d.refused("hvtest", d.secrets["hv2"], s)
 	v = d.open("hv2", s, d.written)
 	d.step(6)
 
-	out = d.moveUnderLoad(v, func() string { return d.next(7) })
+	out = d.moveUnderLoad(v, "t1", 7)
 	s = d.newTarget("host1", out)
 	v = d.open("hv1", s, d.written)
 	d.unmount()
@@ -332,7 +354,7 @@ func (d *windowsDrill) rollBack(old volume) volume {
 	s := d.newTarget("host1", d.at(rollback.machine, rollback.line))
 	d.written = d.earlier
 	d.guest("kill -CONT $(pidof iscsid)")
-	d.refused("hv1", old.share)
+	d.refused("hv1", d.secrets["hv1"], old.share)
 	d.refuses(old.strayWrite(), "")
 	v := d.open("hv1", s, d.earlier)
 	d.takesStrayWrite(v)
@@ -342,7 +364,7 @@ func (d *windowsDrill) rollBack(old volume) volume {
 
 func (d *windowsDrill) enlarge(v volume) {
 	d.step(10)
-	d.guest(fmt.Sprintf("until [ $(cat /sys/block/%[1]s/size) = %[2]d ]; do echo 1 >/sys/block/%[1]s/device/rescan; sleep 0.5; done", filepath.Base(v.device), 96<<20/512))
+	d.guest(fmt.Sprintf("until [ $(cat /sys/block/%[1]s/size) = %[2]d ]; do echo 1 >/sys/block/%[1]s/device/rescan; sleep 0.5; done", filepath.Base(v.device), 32<<20/512))
 	d.startWriter()
 	d.stopWriter()
 	d.unmount()
@@ -358,7 +380,7 @@ func (d *windowsDrill) loseTheHost(old volume) {
 	d.start("host1")
 	d.guest(fmt.Sprintf("until [ -e /tmp/strayed ] && [ ! -e /sys/kernel/config/target/iscsi/%s ]; do sleep 0.5; done", old.share.Target))
 	d.refuses(old.strayWrite(), "")
-	d.refused("hv1", s)
+	d.refused("hv1", d.secrets["hv2"], s)
 
 	d.at("t1", fmt.Sprintf("redoubt disk share hv vms --initiator %shv1 --portal t1=%s", windowsName, nodePortal))
 	d.secrets["hv1"] = d.secrets["hv2"]

@@ -636,8 +636,12 @@ var tiers = []*group{
 	},
 	// The guide for Windows servers, with open-iscsi in their place.
 	{
-		tier:    long,
-		tests:   map[string]string{"systest": `TestWindowsGuide`},
+		tier:  platform,
+		tests: map[string]string{"systest": `TestWindowsGuide`},
+		code: []string{
+			"internal/share/", "internal/disk/lio/", "internal/daemon/service/shares.go", "source/shares.go", "cmd/redoubt/diskshare.go",
+			"systest/guest/iscsi", "systest/sharebed_test.go", "docs/guides/windows.md", "packaging/plans/hyperv", "packaging/plans/scripts/hyperv",
+		},
 		timeout: 60 * time.Minute,
 	},
 	// The iSCSI agent with a real kernel, and shares at both sites compared with LIO over a loop device.
