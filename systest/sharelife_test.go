@@ -59,7 +59,7 @@ func TestWindowsGuide(t *testing.T) {
 		},
 	}, "-icount", "shift=0")
 	v := d.setUp()
-	d.crashTheDaemon()
+	d.crashTheDaemon(v)
 	d.rehearse()
 	v = d.failOverAndBack(v)
 	d.rehearseWithThePlan()
@@ -238,10 +238,11 @@ func (d *windowsDrill) setUp() volume {
 	return v
 }
 
-func (d *windowsDrill) crashTheDaemon() {
+func (d *windowsDrill) crashTheDaemon(v volume) {
 	before := d.share("host1")
 	d.startWriter()
 	d.stop("host1", "KILL")
+	d.guest("until grep '[1-9]' /sys/block/" + filepath.Base(v.device) + "/inflight; do sleep 0.2; done") // a request waits for the daemon
 	d.start("host1")
 	d.awaitWrites()
 	d.stopWriter()
@@ -290,14 +291,16 @@ func (d *windowsDrill) moveUnderLoad(v volume, machine string, step int) string 
 	d.awaitText(machine, "redoubt group show hv", windowsName+v.server+" (logged in)")
 	d.awaitText(move.machine, move.line+" --dry-run", "in use on "+machine+" by iSCSI initiator "+windowsName+v.server)
 	d.giveUpSoon()
-	d.guest("dmesg -c")
+	// The writer pauses between its writes, so these cover the moment of the fence.
+	d.guest(fmt.Sprintf("dmesg -c; rm -f /tmp/cut; (while [ -b %[1]s ] && dd if=/dev/zero of=%[1]s bs=512 seek=101 count=1 oflag=direct conv=notrunc; "+
+		"do sleep 0.02; done; touch /tmp/cut) >/dev/null 2>&1 </dev/null &", v.device))
 	out := d.at(move.machine, move.line)
 	d.stopWriter()
 	if !strings.Contains(out, "could not be flushed completely: iSCSI initiator "+windowsName+v.server) {
 		d.Errorf("%s did not warn that it had logged %s out", move.line, v.server)
 	}
 	// A write that had reached the fenced disk would have been answered with a sense code.
-	if log := d.guest("dmesg"); strings.Contains(log, "Sense Key") {
+	if log := d.guest("until [ -e /tmp/cut ]; do sleep 0.2; done; dmesg"); strings.Contains(log, "Sense Key") {
 		d.Errorf("%s was not logged out before the fence:\n%s", v.server, log)
 	}
 	d.refused(v.server, d.secrets[v.server], v.share)
