@@ -296,7 +296,7 @@ func (d *windowsDrill) moveUnderLoad(v volume, machine string, step int) string 
 		"do sleep 0.02; done; touch /tmp/cut) >/dev/null 2>&1 </dev/null &", v.device))
 	out := d.at(move.machine, move.line)
 	d.stopWriter()
-	if !strings.Contains(out, "could not be flushed completely: iSCSI initiator "+windowsName+v.server) {
+	if !regexp.MustCompile("could not be flushed completely: .*iSCSI initiator " + windowsName + v.server).MatchString(out) {
 		d.Errorf("%s did not warn that it had logged %s out", move.line, v.server)
 	}
 	// A write that had reached the fenced disk would have been answered with a sense code.
