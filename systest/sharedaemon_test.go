@@ -272,9 +272,9 @@ func TestShareAfterATakeover(t *testing.T) {
 	b.ok(t1, "failover unplanned GROUP")
 	b.ok(b.site.Targets[1], "disk share GROUP a --initiator "+siteInitiator, "Connect-IscsiTarget")
 	first := b.fresh(t1, siteInitiator)
-	g := b.wait(t1, "a standby", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
-		if g.GetProduction().GetStandby() == "" {
-			return errors.New("there is none")
+	g := b.wait(t1, "a standby and full redundancy", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+		if g.GetProduction().GetStandby() == "" || g.GetRedundancy().GetDegradedSegments() > 0 {
+			return fmt.Errorf("%v, %v", g.GetProduction(), g.GetRedundancy())
 		}
 		return nil
 	})
