@@ -32,11 +32,16 @@ func (s *Server) Users(export string) Users {
 }
 
 func (s *Server) usersOf(e Export) (u Users) {
-	connected := false
+	// A client that has hung up is no user, although its connection may not have been cleaned up yet.
+	connected, gone := map[guest]bool{}, map[guest]bool{}
 	s.mu.Lock()
 	for c := range s.conns {
-		if c.joined && c.export.Name == e.Name {
-			connected = true
+		switch {
+		case !c.joined || c.export.Name != e.Name:
+		case hungUp(c.raw):
+			gone[c.who] = true
+		default:
+			connected[c.who] = true
 			if c.who.PID == 0 {
 				u.Unknown++
 			}
@@ -46,6 +51,9 @@ func (s *Server) usersOf(e Export) (u Users) {
 	kernel := kernelDevicesOf(e)
 	u.Programs, u.Devices, u.BlockDevices = slices.Clone(kernel), slices.Clone(kernel), slices.Clone(kernel)
 	for _, who := range s.guests.inside(e.Name) {
+		if gone[who] && !connected[who] {
+			continue
+		}
 		args := who.commandLine()
 		files := who.fuseFiles(args)
 		loops := loopsOver(files)
@@ -54,7 +62,7 @@ func (s *Server) usersOf(e Export) (u Users) {
 			u.Unflushable = append(u.Unflushable, who.String())
 		}
 	}
-	if u.Unknown > 0 || connected && len(u.Programs) == 0 {
+	if u.Unknown > 0 || len(connected) > 0 && len(u.Programs) == 0 {
 		u.Unflushable = append(u.Unflushable, "an unidentified NBD client of disk "+e.Name)
 	}
 	for _, node := range u.BlockDevices {
