@@ -456,6 +456,13 @@ var tiers = []*group{
 			"systest/guest_test.go",
 		},
 	},
+	// The iSCSI agent, with a real kernel and real initiators.
+	{
+		tier:    platform,
+		tests:   map[string]string{"internal/share/agent": `TestAgentInGuest`},
+		code:    []string{"internal/share/agent/", "internal/disk/lio/", "systest/guest/iscsi"},
+		timeout: 60 * time.Minute,
+	},
 	// The rescue image of a server.
 	{
 		tier:    platform,
@@ -644,13 +651,10 @@ var tiers = []*group{
 		},
 		timeout: 60 * time.Minute,
 	},
-	// The iSCSI agent with a real kernel, and shares at both sites compared with LIO over a loop device.
+	// iSCSI shares at both sites: their secrets, and how they compare with LIO over a loop device.
 	{
-		tier: long,
-		tests: map[string]string{
-			"internal/share/agent": `TestAgentInGuest`,
-			"systest":              `TestShareBenchmark TestShareConformsLikeALoopDevice TestShareKeepsItsSecret`,
-		},
+		tier:    long,
+		tests:   map[string]string{"systest": `TestShareBenchmark TestShareConformsLikeALoopDevice TestShareKeepsItsSecret`},
 		timeout: 60 * time.Minute,
 	},
 	// Faults, failovers and failbacks of a whole server.

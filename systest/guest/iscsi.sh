@@ -45,6 +45,7 @@ iscsi_export() (
 	echo "udev_path=$loop" >"$store/control"
 	echo "$1" | md5sum | cut -c-32 >"$store/wwn/vpd_unit_serial"
 	for attribute in enable attrib/emulate_tpu; do echo 1 >"$store/$attribute"; done
+	echo 1048576 >"$store/attrib/max_unmap_lba_count"
 	ln -s "$store" "$group/lun/lun_1/disk"
 	echo 0 >"$group/attrib/authentication"
 	shift 3

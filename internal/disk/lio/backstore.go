@@ -18,9 +18,16 @@ type Disk struct {
 	Note   string // up to 500 bytes that the kernel keeps for the caller; not empty
 }
 
-// backstore has a host bus adapter to itself, as targetcli expects.
+// backstore has a host bus adapter to itself, as targetcli expects. When targetcli restores a saved
+// configuration, it keeps the backstore's name but chooses another adapter.
 func (t Target) backstore() string {
-	return fmt.Sprintf("%s/core/iblock_%d/%s", root, crc32.ChecksumIEEE([]byte(t))>>2|1<<30, t)
+	dir := fmt.Sprintf("%s/core/iblock_%d/%s", root, crc32.ChecksumIEEE([]byte(t))>>2|1<<30, t)
+	if _, err := os.Stat(dir); err != nil {
+		if found, _ := filepath.Glob(root + "/core/iblock_*/" + string(t)); len(found) > 0 {
+			return found[0]
+		}
+	}
+	return dir
 }
 
 // List returns the targets whose names start with prefix, including incomplete ones.
@@ -46,7 +53,7 @@ func (t Target) Disk() (d Disk, open bool) {
 
 // Check loads the kernel's modules, or returns an error that names the missing one.
 func Check() error {
-	adapter := filepath.Dir(Target("check").backstore())
+	const adapter = root + "/core/iblock_1073741823" // below those of the targets
 	if err := makeAdapter(adapter); err != nil {
 		return err
 	}
@@ -63,10 +70,13 @@ func makeAdapter(dir string) error {
 }
 
 // Prepare loads the kernel's modules, records the disk, and restores the reservations that were saved
-// for its serial number. The device need not exist yet.
+// for its serial number. The device need not exist yet. A target that has another record is removed first.
 func (t Target) Prepare(d Disk) error {
 	if now, _ := t.Disk(); now == d {
 		return nil
+	}
+	if err := t.Remove(); err != nil {
+		return err
 	}
 	dir := t.backstore()
 	if err := makeAdapter(filepath.Dir(dir)); err != nil {
@@ -90,7 +100,8 @@ func (t Target) Prepare(d Disk) error {
 }
 
 func (t Target) removeBackstore() error {
-	err := remove(t.backstore())
-	_ = remove(filepath.Dir(t.backstore())) // Another target's name may have the same checksum.
+	dir := t.backstore()
+	err := remove(dir)
+	_ = remove(filepath.Dir(dir)) // Another target's name may have the same checksum.
 	return err
 }

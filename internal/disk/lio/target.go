@@ -40,7 +40,8 @@ func (t Target) Serve(d Disk, a Access) error {
 	if err := t.Prepare(d); err != nil {
 		return err
 	}
-	if err := set(t.backstore(), "enable", "1", "attrib/emulate_tpu", "1"); err != nil {
+	// By default, an UNMAP may be as large as the device's driver allows, which differs between kernels.
+	if err := set(t.backstore(), "enable", "1", "attrib/emulate_tpu", "1", "attrib/max_unmap_lba_count", "1048576"); err != nil {
 		return err
 	}
 	if err := link(t.group("lun", lun), t.backstore()); err != nil {

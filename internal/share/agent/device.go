@@ -82,7 +82,7 @@ func (d *device) attach(path string, o order, log *slog.Logger) error {
 	if err := hideDevices(ctx); err != nil {
 		return err
 	}
-	err := connect(&d.connection, o, blockdev.AttachOptions{Device: path, Temporary: true, DeadTimeout: deadTimeout, Warn: func(text string) { log.Warn(text) }})
+	err := connect(&d.connection, o, handshakeTimeout, blockdev.AttachOptions{Device: path, Temporary: true, DeadTimeout: deadTimeout, Warn: func(text string) { log.Warn(text) }})
 	if err == nil {
 		d.path, d.connections = path, 1
 	}
@@ -105,8 +105,8 @@ func hideDevices(ctx context.Context) (err error) {
 	return err
 }
 
-func connect(c *attachment.Connection, o order, options blockdev.AttachOptions) error {
-	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
+func connect(c *attachment.Connection, o order, timeout time.Duration, options blockdev.AttachOptions) error {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	options.Socket, options.Export = o.share.Socket, o.share.Export
 	if o.share.WriteThrough {
@@ -143,9 +143,13 @@ func (d *device) keep(o order) (err error) {
 		return errMustAttach
 	}
 	options := blockdev.AttachOptions{Device: d.path, Reconnect: true}
+	timeout := handshakeTimeout
+	if left := d.progress + stallTimeout - uptime.Now(); d.progress > 0 && left > 0 {
+		timeout = min(timeout, left) // A daemon that does not answer must not delay the logout.
+	}
 	sectors, _ := strconv.ParseUint(attribute(d.path, "size"), 10, 64)
 	if d.adopted || d.lost() {
-		err = connect(&d.connection, o, options)
+		err = connect(&d.connection, o, timeout, options)
 		switch {
 		case err != nil:
 			d.connections = 0
@@ -158,7 +162,7 @@ func (d *device) keep(o order) (err error) {
 	} else if sectors < o.share.Size/redoubt.SectorSize {
 		var spare attachment.Connection // The kernel keeps the connection that it has.
 		defer spare.Close()
-		err = connect(&spare, o, options)
+		err = connect(&spare, o, timeout, options)
 	}
 	// The kernel answers EINVAL for a device that another program has detached.
 	if errors.Is(err, redoubt.ErrState) || errors.Is(err, unix.EINVAL) {
@@ -168,18 +172,17 @@ func (d *device) keep(o order) (err error) {
 }
 
 // stalled reports whether requests have been waiting for stallTimeout. The kernel does not count those
-// that wait for a connection, so a device without one is assumed to have some.
-func (d *device) stalled() bool {
+// that wait for a connection, so a device without one is assumed to have some. counts is its file "stat".
+func (d *device) stalled(counts string, now time.Duration) bool {
 	const reads, writes, inFlight, discards, flushes = 0, 4, 8, 11, 15 // see Documentation/block/stat.rst in Linux
 	stat := make([]string, flushes+1)
-	copy(stat, strings.Fields(attribute(d.path, "stat")))
+	copy(stat, strings.Fields(counts))
 	completed := strings.Join([]string{stat[reads], stat[writes], stat[discards], stat[flushes]}, " ")
 	// Without a connection, requests finish only by failing.
-	working := (d.connections > 0 || d.adopted) && completed != d.completed
-	idle := d.connections > 0 && stat[inFlight] == "0"
-	if d.progress == 0 || working || idle {
-		d.progress = uptime.Now()
+	connected := d.connections > 0 || d.adopted
+	if d.progress == 0 || connected && (completed != d.completed || stat[inFlight] == "0") {
+		d.progress = now
 	}
 	d.completed = completed
-	return uptime.Now()-d.progress > stallTimeout
+	return now-d.progress >= stallTimeout
 }

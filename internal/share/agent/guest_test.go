@@ -107,7 +107,7 @@ func access(r *rig) {
 	r.has(capacity(alice, "", s), admitted)
 	r.has(capacity(stranger, "", s), "Authorization failure")
 	s.NoCHAP, s.WriteThrough, s.Portal = false, true, netip.MustParseAddrPort(portal)
-	r.has(attribute(r.ready(s)[0].Device, "backend"), "write-through")
+	r.has(attribute(r.device(s), "backend"), "write-through")
 	r.has(capacity(alice, "", s), "Authentication failure")
 
 	s.Export = "data@0"
@@ -148,12 +148,12 @@ func otherTargets(r *rig) {
 // One session outlasts crashes of the agent and the daemon, and sees the disk grow.
 func restarts(r *rig) {
 	s, server := r.disk("restarts")
-	nbd := r.ready(s)[0].Device
+	nbd := r.device(s)
 	device, logout := r.login(alice, s)
 	kill(r.agent)
 	r.sh(write(device))
 	r.startAgent()
-	if got := r.ready(s)[0]; got.Device != nbd || len(got.Sessions) != 1 {
+	if got := r.ready(s)[0]; deviceOf(s) != nbd || len(got.Sessions) != 1 {
 		r.Errorf("%s was adopted as %+v", nbd, got)
 	}
 	kill(server)
@@ -174,14 +174,28 @@ func restarts(r *rig) {
 	r.sh("echo 1 >/sys/block/" + filepath.Base(device) + "/device/rescan; dd if=/tmp/data of=" + device + " bs=1M seek=63 oflag=direct; " + write(device))
 	logout()
 
-	// Another program deletes the target, as targetcli's unit does, or detaches the device.
+	// Another program deletes the target, as targetcli's unit does, restores it, or detaches the device.
 	check(lio.Target(s.Target).Remove())
 	r.ready(s)
 	r.has(capacity(bob, secret, s), "Total size")
+	for _, restart := range []bool{false, true} {
+		// targetcli restores a saved target under another adapter, and without the agent's note.
+		if restart {
+			kill(r.agent)
+		}
+		check(lio.Target(s.Target).Remove())
+		r.sh(fmt.Sprintf("d=/sys/kernel/config/target/core/iblock_7/%s; mkdir -p $d; printf udev_path=%s >$d/control; printf %[2]s >$d/udev_path; echo 1 >$d/enable", s.Target, nbd))
+		if restart {
+			r.startAgent()
+		}
+		nbd = r.device(s)
+		r.has(capacity(bob, secret, s), "Total size")
+		r.lacks(r.sh("ls /sys/kernel/config/target/core | xargs -n1 printf '%s;'"), "iblock_7;")
+	}
 	check(blockdev.DetachForce(nbd))
 	r.await("the disk is attached again", func() bool {
 		r.sync(s)
-		_, err := try("dd if=%s of=/dev/null count=1 iflag=direct", r.ready(s)[0].Device)
+		_, err := try("dd if=%s of=/dev/null count=1 iflag=direct", r.device(s))
 		return err == nil
 	})
 }
@@ -193,7 +207,7 @@ func hiddenFromUdev(r *rig) {
 	r.sh(`truncate -s 8M /tmp/part; mke2fs -F -L shared /tmp/part; dd if=/tmp/part of=/tmp/udev.img bs=1M seek=1
 		printf '\203\0\0\0\0\10\0\0\0\100\0\0' | dd of=/tmp/udev.img bs=1 seek=450 conv=notrunc; printf '\125\252' | dd of=/tmp/udev.img bs=1 seek=510 conv=notrunc`)
 	s, _ := r.disk("udev")
-	partition := r.ready(s)[0].Device + "p1"
+	partition := r.device(s) + "p1"
 	r.lacks(r.sh("udevadm settle; udevadm info "+partition), "ID_FS_LABEL")
 	out, _ := try("mount -t ext4 %s /mnt", partition)
 	r.has(out, "busy")
@@ -251,7 +265,8 @@ func stall(r *rig) {
 	r.await("logins to the stalled share are refused", func() bool { return strings.Contains(capacity(bob, secret, stalled), "Service unavailable") })
 	r.has(capacity(alice, secret, healthy), admitted)
 	check(server.Process.Signal(syscall.SIGCONT))
-	nbd := r.ready(healthy, stalled)[1].Device
+	r.ready(healthy, stalled)
+	nbd := deviceOf(stalled)
 	check(<-written)
 
 	// An agent that has no copy of the device's socket removes the share while it is stalled.

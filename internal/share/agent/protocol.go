@@ -17,8 +17,6 @@ const (
 	DefaultSocket = "/run/redoubt-share.sock"
 	// TargetPrefix starts the name of each target. The agent touches no other targets.
 	TargetPrefix = "iqn.2026-01.io.github.redoubt-dr:"
-	// LUN is the number of a target's only logical unit.
-	LUN = 1
 
 	// version changes when an agent that ignored a new field would do harm.
 	version    = 1
@@ -73,7 +71,6 @@ type Status struct {
 	State    State     `json:"state"`
 	Error    string    `json:"error,omitempty"`
 	Hint     string    `json:"hint,omitempty"`
-	Device   string    `json:"device,omitempty"` // such as /dev/nbd0
 	Sessions []Session `json:"sessions,omitempty"`
 	// Connections counts the agent's NBD connections to the export: 0, 1, or 2 after a restart of the agent.
 	Connections int `json:"connections,omitempty"`

@@ -18,6 +18,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/disk/lio"
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
@@ -165,6 +166,18 @@ func (r *rig) ready(shares ...Share) (list []Status) {
 		return true
 	})
 	return list
+}
+
+// device sends a list with one share until it is ready, and returns its NBD device.
+func (r *rig) device(s Share) string {
+	r.Helper()
+	r.ready(s)
+	return deviceOf(s)
+}
+
+func deviceOf(s Share) string {
+	disk, _ := lio.Target(s.Target).Disk()
+	return disk.Device
 }
 
 func try(format string, args ...any) (string, error) {

@@ -8,10 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
 	"net"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -21,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/disk/lio"
 	"github.com/redoubt-dr/redoubt/internal/restore/attachment"
 )
@@ -56,15 +55,7 @@ func listen(path string) (net.Listener, error) {
 	} else if len(passed) == 1 && passed[0] != nil {
 		return passed[0], nil
 	}
-	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSocket {
-		if conn, err := net.Dial("unix", path); err == nil {
-			conn.Close()
-		} else if err := os.Remove(path); err != nil { // An agent that was killed has left it.
-			return nil, err
-		}
-	}
-	defer unix.Umask(unix.Umask(0o177))
-	return net.Listen("unix", path)
+	return blockdev.ListenUnix(path)
 }
 
 type agent struct {
@@ -82,13 +73,14 @@ func newAgent(log *slog.Logger) *agent {
 }
 
 // adopt takes over the targets of an earlier agent, and removes those that it left incomplete.
+// A target that targetcli has restored has no owner, and is removed too.
 func (a *agent) adopt() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, target := range lio.List(TargetPrefix) {
 		disk, open := target.Disk()
 		owner, _, _ := strings.Cut(disk.Note, " ")
-		a.start(target, owner, disk).order.remove = !open
+		a.start(target, owner, disk).order.remove = !open || owner == ""
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/disk/lio"
 )
 
@@ -47,10 +48,10 @@ type worker struct {
 	bell   bell.Bell
 
 	// The agent's mutex guards these fields.
-	order  order
-	last   outcome
-	shown  device // a copy for the status
-	broken error  // why the device does not work, or cannot be removed
+	order       order
+	last        outcome
+	connections int   // a copy of the device's count
+	broken      error // why the device does not work, or cannot be removed
 
 	// These belong to run.
 	disk      lio.Disk // zero while there is no target
@@ -78,7 +79,7 @@ func (w *worker) busy() bool {
 
 // status describes the share, whose latest settings may have been refused. The caller holds the agent's mutex.
 func (w *worker) status(refused error) Status {
-	s := Status{Target: string(w.target), State: Starting, Device: w.shown.path, Connections: w.shown.connections}
+	s := Status{Target: string(w.target), State: Starting, Connections: w.connections}
 	for _, session := range w.last.sessions {
 		s.Sessions = append(s.Sessions, Session(session))
 	}
@@ -118,7 +119,7 @@ func (w *worker) run() {
 		gone := false
 		w.locked(func() {
 			w.logChange(w.broken, err)
-			w.broken, w.shown = err, w.device
+			w.broken, w.connections = err, w.device.connections
 			if gone = o.remove && err == nil && w.order.remove; gone {
 				delete(w.agent.workers, string(w.target))
 			}
@@ -169,8 +170,8 @@ func (w *worker) step(o order) (err error) {
 			return nil
 		}
 	}
-	w.locked(func() { w.shown = w.device }) // before a change can report that the share is ready
-	stalled := w.device.stalled()
+	w.locked(func() { w.connections = w.device.connections }) // before a change can report that the share is ready
+	stalled := w.device.stalled(attribute(w.device.path, "stat"), uptime.Now())
 	select {
 	case <-w.job:
 		if stalled != w.loggedOut || !stalled && o.number != w.started {
