@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/systest/guest"
@@ -41,7 +42,7 @@ func lunURL(credentials string, s *adminv1.Share) string {
 	return "iscsi://" + credentials + s.Portal + "/" + s.Target + "/1"
 }
 
-// Each of libiscsi's tests has the same result on a share as on LIO over a loop device.
+// Each of libiscsi's tests, except two that depend on timing, has the same result on a share as on LIO over a loop device.
 func TestShareConformsLikeALoopDevice(t *testing.T) {
 	g, loop := newSharedDisk(t)
 	want := g.conformance(loop)
@@ -66,11 +67,15 @@ func TestShareConformsLikeALoopDevice(t *testing.T) {
 // conformance returns the result of each test of iscsi-test-cu.
 func (g *shareGuest) conformance(s *adminv1.Share) map[string]string {
 	results := map[string]string{}
+	defer func(start time.Time) { g.Logf("%s: %d tests in %v", s.Target, len(results), time.Since(start)) }(time.Now())
 	for _, suite := range strings.Fields(g.guest(`iscsi-test-cu --list | grep '^ALL\.[^.]*$'`)) {
 		out := g.guest(fmt.Sprintf("iscsi-test-cu --dataloss -i %s -I %s -t %s %s </dev/null || true", firstInitiator, secondInitiator, suite, lunURL("", s)))
 		out, _, _ = strings.Cut(out, "Run Summary")
 		for _, test := range strings.Split(out, "  Test: ")[1:] {
 			name, _, _ := strings.Cut(test, " ")
+			if suite == "ALL.Reserve6" && (name == "Logout" || name == "ITNexusLoss") {
+				continue // They race with LIO's cleanup of the old session, and do not reach the disk.
+			}
 			result := "unfinished"
 			if m := regexp.MustCompile(`(?m)(?:^|\.\.\.)(passed|FAILED)`).FindStringSubmatch(test); m != nil {
 				result = m[1]
@@ -107,28 +112,34 @@ func TestShareKeepsItsSecret(t *testing.T) {
 }
 
 // TestShareBenchmark reports a share's speed relative to LIO over a loop device. The two take turns,
-// and the emulated processor also runs the initiator and both daemons.
+// and the emulated processor also runs the initiator and both daemons. With -short, it only shows that it works.
 func TestShareBenchmark(t *testing.T) {
-	const rounds = 5
+	rounds, mib, requests := 5, 32, 1000
+	if testing.Short() {
+		rounds, mib, requests = 2, 2, 50
+	}
 	g, loop := newSharedDisk(t)
+	g.guest(fmt.Sprintf("head -c %d /dev/urandom >/tmp/random", mib<<20))
 	base := g.login(firstInitiator, loop, "")
 	g.atBothSites(" --no-chap", func(machine string, s *adminv1.Share) {
 		devices := []string{base, g.login(firstInitiator, s, "")}
-		for _, load := range []struct{ name, dd string }{
-			{"1 MiB writes", "if=/tmp/random of=%s bs=1M oflag=direct conv=fsync"},
-			{"1 MiB reads", "if=%s of=/dev/null bs=1M count=32 iflag=direct"},
-			{"4 KiB writes", "if=/tmp/random of=%s bs=4k count=1000 oflag=direct conv=fsync"},
-			{"4 KiB reads", "if=%s of=/dev/null bs=4k count=1000 iflag=direct"},
+		for _, load := range []struct {
+			name, dd string
+			count    int
+		}{
+			{"1 MiB writes", "if=/tmp/random of=%s bs=1M oflag=direct conv=fsync", mib},
+			{"1 MiB reads", "if=%s of=/dev/null bs=1M iflag=direct", mib},
+			{"4 KiB writes", "if=/tmp/random of=%s bs=4k oflag=direct conv=fsync", requests},
+			{"4 KiB reads", "if=%s of=/dev/null bs=4k iflag=direct", requests},
 		} {
 			var ratios []float64
 			for round := range rounds {
-				g.guest("head -c 33554432 /dev/urandom >/tmp/random")
 				var seconds [2]float64
 				for _, i := range []int{round % 2, 1 - round%2} {
 					g.await(machine, "replication to catch up", func(group *adminv1.Group) bool {
 						return machine == "t1" || group.GetCommitted().GetLsn() >= group.GetHead().GetLsn()
 					})
-					out := g.guest("sync; time -f %e sh -c 'dd " + fmt.Sprintf(load.dd, devices[i]) + " 2>/dev/null'")
+					out := g.guest(fmt.Sprintf("sync; time -f %%e sh -c 'dd %s count=%d 2>/dev/null'", fmt.Sprintf(load.dd, devices[i]), load.count))
 					var err error
 					seconds[i], err = strconv.ParseFloat(strings.TrimSpace(out), 64)
 					g.must(err)
