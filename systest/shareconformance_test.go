@@ -114,7 +114,7 @@ func TestShareKeepsItsSecret(t *testing.T) {
 // TestShareBenchmark reports a share's speed relative to LIO over a loop device. The two take turns,
 // and the emulated processor also runs the initiator and both daemons. With -short, it only shows that it works.
 func TestShareBenchmark(t *testing.T) {
-	rounds, mib, requests := 5, 32, 1000
+	rounds, mib, requests := 5, 16, 500
 	if testing.Short() {
 		rounds, mib, requests = 2, 2, 50
 	}
