@@ -289,6 +289,7 @@ func (d *windowsDrill) moveUnderLoad(v volume, machine string, step int) string 
 		return g.Disks[0].Clients == 1 && len(g.Disks[0].GetShare().GetSessions()) == 1
 	})
 	d.awaitText(machine, "redoubt group show hv", windowsName+v.server+" (logged in)")
+	d.awaitText(machine, "redoubt status hv || true", windowsName+v.server+" is logged in to disk vms")
 	d.awaitText(move.machine, move.line+" --dry-run", "in use on "+machine+" by iSCSI initiator "+windowsName+v.server)
 	d.giveUpSoon()
 	// The writer pauses between its writes, so these cover the moment of the fence.

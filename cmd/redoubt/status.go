@@ -181,6 +181,11 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 			add("reverse replication to %s has copied %s", r.Peer, copiedBack(r))
 		}
 	}
+	for _, s := range g.Shares {
+		for _, session := range s.Sessions {
+			add("iSCSI initiator %s is logged in to disk %s", session.Initiator, s.Disk)
+		}
+	}
 	if b := g.GetBookmarks(); b.GetFrozenSince() != nil {
 		add("applications have been frozen for %s to take a bookmark", age(n.GetNow(), b.FrozenSince))
 	} else if b.GetError() != "" {
