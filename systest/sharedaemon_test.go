@@ -395,7 +395,9 @@ func TestShareSettings(t *testing.T) {
 
 	// The hint of share-not-at-site works.
 	b.reports(node, "share-not-at-site", true)
-	b.ok(node, share+siteInitiator+" --json --secret-file "+file, `"changed":true`, `"state":"stored"`)
+	b.ok(node, share+testInitiator+" --write-through --portal "+node.Name+"=127.0.0.1:3263")
+	b.ok(node, share+siteInitiator+" --json --secret-file "+file, `"changed":true`, `"state":"stored"`,
+		"no longer apply: --initiator "+testInitiator+" --portal "+node.Name+"=127.0.0.1:3263 --write-through")
 	b.ok(node, share+siteInitiator+" --json --secret-file "+file, `"changed":false`)
 	b.reports(host, "share-not-at-site", false)
 	warned, err := exec.Command(filepath.Join(b.site.BinDir, "redoubt"), "--socket", node.AdminSocket(), "site", "export").CombinedOutput()
@@ -440,7 +442,7 @@ func TestShareSettings(t *testing.T) {
 	b.refused(host, share+homeInitiator+" --portal 127.0.0.1:3261", "change --write-through")
 	b.refused(host, share+homeInitiator+same+" --secret-file "+file, "change the secret")
 	b.refused(node, share+siteInitiator+" --test", "no longer admit it")
-	b.ok(host, share+homeInitiator+same+" --initiator "+siteInitiator)
+	b.ok(host, share+homeInitiator+same+" --json --initiator "+siteInitiator, "only one of these initiators at a time")
 	b.refused(host, "group remove GROUP --force", "configuration file")
 	b.shows(host, home.Target, 1)
 	atHost.locked(func() { atHost.down = true })

@@ -40,7 +40,7 @@ the same across moves, restarts of redoubtd, and reboots of the host.`,
 				if r.Secret, err = readPassword(c, secretFile, "CHAP secret: "); err != nil {
 					return err
 				} else if r.Secret == "" {
-					return usage(c, "omit --secret-file to have a secret generated", "the secret is empty")
+					return usage(c, "give one; without --secret-file, a share keeps its secret, and a new share gets a random one", "the secret is empty")
 				}
 			}
 			r.Group, r.Disk = args[0], args[1]
@@ -79,7 +79,7 @@ secondary site have separate settings, so run it on the host and on a node to re
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r.Group, r.Disk = args[0], args[1]
 			return askAndShow(c.Context(), a, (*admin.Client).UnshareDisk, r, func(w io.Writer, _ *adminv1.UnshareDiskResponse) {
-				fmt.Fprintf(w, "removed the share of disk %s of group %s\n", r.Disk, r.Group)
+				fmt.Fprintf(w, "removed the %s of disk %s of group %s\n", map[bool]string{false: "share", true: "test share"}[r.Test], r.Disk, r.Group)
 			})
 		}),
 	}

@@ -58,7 +58,7 @@ func (p *preflight) checkRollbackHost(ctx context.Context) {
 	var users []string
 	if !retryFor(ctx, disconnectWait, func() bool { users = p.diskUsers(ctx); return len(users) == 0 }) {
 		p.refuse("clients", redoubt.ErrState, strings.Join(users, "; "),
-			"shut the VM down, or stop the applications and unmount and detach the disks; a whole server must fail over, and return through its rescue system")
+			"shut the VM down, or stop the applications and unmount and detach the disks, or disconnect the iSCSI initiators; a whole server must fail over, and return through its rescue system")
 		return
 	}
 	p.pass("clients", "the disks are not in use")

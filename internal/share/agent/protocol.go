@@ -106,7 +106,7 @@ var (
 const maxName = 223 // RFC 7143
 
 func invalid(what, object, hint string) error {
-	return &redoubt.Error{Op: "check " + what, Object: fmt.Sprintf("%.250q", object), Err: redoubt.ErrInvalid, Hint: hint}
+	return &redoubt.Error{Op: "use " + what, Object: fmt.Sprintf("%.250q", object), Err: redoubt.ErrInvalid, Hint: hint}
 }
 
 // ValidInitiator checks an initiator's name, which must be in lower case. iSCSI ignores case.

@@ -1,6 +1,7 @@
 package sharing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -164,7 +165,7 @@ func (h *Host) Share(ctx context.Context, g *source.Group, r *adminv1.ShareDiskR
 		return nil, err
 	}
 	listen, _ := next.portal(h.o.Name, h.o.Advertise)
-	if err := errors.Join(effect.Permit(ctx, changes), h.Check(ctx, listen)); err != nil {
+	if err := cmp.Or(effect.Permit(ctx, changes), h.Check(ctx, listen)); err != nil {
 		return nil, err
 	}
 	if next.Secret = []byte(secret); !changes {
@@ -181,7 +182,7 @@ func (h *Host) Share(ctx context.Context, g *source.Group, r *adminv1.ShareDiskR
 		return nil, err
 	}
 	effect.Note(ctx, changes)
-	out := &adminv1.ShareDiskResponse{Share: st.Share}
+	out := &adminv1.ShareDiskResponse{Share: st.Share, Warnings: next.warnings(old)}
 	if generated {
 		out.Secret = secret
 	}

@@ -66,7 +66,7 @@ func parse(r *adminv1.ShareDiskRequest, d redoubt.Disk) (*settings, error) {
 	case r.GetNoChap():
 		return nil, invalid("give either --secret-file or --no-chap", "a share without CHAP has no secret")
 	case len(secret) < minSecret || len(secret) > maxSecret || agent.Secret(secret).Valid() != nil:
-		return nil, invalid("omit --secret-file to have a secret generated", "a CHAP secret must have %d to %d ASCII characters without spaces, and must not start with NULL", minSecret, maxSecret)
+		return nil, invalid("give another; without --secret-file, a share keeps its secret, and a new share gets a random one", "a CHAP secret must have %d to %d ASCII characters without spaces, and must not start with NULL", minSecret, maxSecret)
 	}
 	for _, text := range r.GetPortals() {
 		node, address, named := strings.Cut(text, "=")
@@ -101,6 +101,34 @@ func chooseSecret(r *adminv1.ShareDiskRequest, present string) (secret string, g
 // sameAs compares everything but the secret, whose sealed form is never the same twice.
 func (s *settings) sameAs(old *settings) bool {
 	return old != nil && slices.Equal(s.Initiators, old.Initiators) && s.WriteThrough == old.WriteThrough && maps.Equal(s.Portals, old.Portals)
+}
+
+// warnings names what the settings risk, and what they take away from the old ones, which may be nil.
+func (s *settings) warnings(old *settings) (out []string) {
+	if len(s.Initiators) > 1 {
+		out = append(out, "connect only one of these initiators at a time: two servers that mount the disk corrupt its file system")
+	}
+	if old == nil {
+		return out
+	}
+	var gone []string
+	for _, name := range old.Initiators {
+		if !slices.Contains(s.Initiators, name) {
+			gone = append(gone, "--initiator "+name)
+		}
+	}
+	for _, node := range slices.Sorted(maps.Keys(old.Portals)) {
+		if portal := old.Portals[node]; portal != s.Portals[node] {
+			gone = append(gone, "--portal "+strings.TrimPrefix(node+"="+portal.String(), "="))
+		}
+	}
+	if old.WriteThrough && !s.WriteThrough {
+		gone = append(gone, "--write-through")
+	}
+	if len(gone) > 0 {
+		out = append(out, "each run replaces all settings of the share, and these no longer apply: "+strings.Join(gone, " "))
+	}
+	return out
 }
 
 // portal returns where a computer listens, and the address that initiators are given. advertise is

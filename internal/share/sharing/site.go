@@ -162,7 +162,7 @@ func (s *Site) Share(ctx context.Context, g catalog.Group, r *adminv1.ShareDiskR
 		}
 		return nil, err
 	}
-	if out.Share = st.Share; generated {
+	if out.Share, out.Warnings = st.Share, append(out.Warnings, next.warnings(old)...); generated {
 		out.Secret = secret
 	}
 	return out, nil
