@@ -69,7 +69,9 @@ func (g *shareGuest) conformance(s *adminv1.Share) map[string]string {
 	results := map[string]string{}
 	defer func(start time.Time) { g.Logf("%s: %d tests in %v", s.Target, len(results), time.Since(start)) }(time.Now())
 	for _, suite := range strings.Fields(g.guest(`iscsi-test-cu --list | grep '^ALL\.[^.]*$'`)) {
-		out := g.guest(fmt.Sprintf("iscsi-test-cu --dataloss -i %s -I %s -t %s %s </dev/null || true", firstInitiator, secondInitiator, suite, lunURL("", s)))
+		// A suite of many small writes can take longer than the limit for an ordinary command.
+		out, err := g.vm.Run(g.ctx, fmt.Sprintf("iscsi-test-cu --dataloss -i %s -I %s -t %s %s </dev/null || true", firstInitiator, secondInitiator, suite, lunURL("", s)))
+		g.must(err)
 		out, _, _ = strings.Cut(out, "Run Summary")
 		for _, test := range strings.Split(out, "  Test: ")[1:] {
 			name, _, _ := strings.Cut(test, " ")
