@@ -234,7 +234,7 @@ func otherUsers(r *rig) {
 	}
 	r.has(asNobody(), "served by user 0")
 	s.Portal = netip.MustParseAddrPort("127.0.0.1:860")
-	r.has(asNobody(), "check portal")
+	r.has(asNobody(), "use portal")
 }
 
 func stall(r *rig) {
