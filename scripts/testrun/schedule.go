@@ -50,7 +50,7 @@ func schedule(ctx context.Context, jobs []job, maxJobs int, run func(job) result
 type cpuMeter struct{ idle, total uint64 }
 
 // idleShare returns how much of the time since the last call the cores had nothing
-// to do but work of low priority, from 0 to 1. It returns 0 if the kernel does not report it.
+// to do, from 0 to 1. It returns 0 if the kernel does not report it.
 func (m *cpuMeter) idleShare() float64 {
 	stat, err := os.ReadFile("/proc/stat")
 	if err != nil {
@@ -61,8 +61,8 @@ func (m *cpuMeter) idleShare() float64 {
 		return 0
 	}
 	before := *m
-	m.idle = idle + ioWait + nice
-	m.total = m.idle + user + system + irq + softIRQ
+	m.idle = idle + ioWait
+	m.total = m.idle + user + nice + system + irq + softIRQ
 	if m.total <= before.total || m.idle < before.idle {
 		return 0
 	}
