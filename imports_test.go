@@ -120,7 +120,7 @@ var importTable = []importRule{
 	{"admin", with(libraries, "timeline", "internal/site/calls")},
 	{"internal/monitor/report", with(libraries, "admin", "timeline", "cluster", "target/thin", "internal/monitor/events", "internal/monitor/alert")},
 	{"internal/archive/archiver", with(libraries, "admin", "timeline", "cluster/catalog", "policy", "internal/archive", "internal/safeguard/suspicion", "internal/monitor/events")},
-	{"internal/doctor", with(libraries, "internal/site/checklist", "admin", "source", "internal/safeguard/keyring", "internal/site/config", "internal/relay/tunnel", "internal/vm/libvirt")},
+	{"internal/doctor", with(libraries, "internal/site/checklist", "admin", "source", "internal/safeguard/keyring", "internal/site/config", "internal/relay/tunnel", "internal/vm/libvirt", "internal/vm/hypervisor", "internal/vm/proxmox")},
 	{"internal/doctor/support", with(libraries, "admin", "internal/site/config")},
 	{"internal/archive/sitesettings", with(libraries, "admin", "timeline", "cluster/catalog", "plan", "policy", "policy/store", "link", "internal/site/config", "internal/vm/runner", "internal/vm/readdress", "internal/monitor/alert", "internal/archive", "internal/safeguard/requests")},
 	{"internal/monitor/rates", with(libraries, "admin")},

@@ -5,6 +5,7 @@ package vm
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -28,9 +29,15 @@ type Kind string
 // definitions had one.
 const Libvirt Kind = ""
 
+// Proxmox is the kind of a VM of Proxmox VE.
+const Proxmox Kind = "proxmox"
+
+// ProxmoxTPM is the key in State.TPM of a Proxmox VM's TPM volume, without its trailing zeros.
+const ProxmoxTPM = "tpmstate0"
+
 // Check returns an error that wraps redoubt.ErrVersion unless this version knows the kind.
 func (k Kind) Check() error {
-	if k != Libvirt {
+	if k != Libvirt && k != Proxmox {
 		return fmt.Errorf("the machine is of the kind %.64q, which only a newer version of Redoubt can start or restore: %w", k, redoubt.ErrVersion)
 	}
 	return nil
@@ -44,6 +51,9 @@ type Definition struct {
 	XML   string `json:"xml"`   // the persistent domain XML at home, without passwords
 	Disks []Disk `json:"disks"` // those that are protected
 
+	// Config is the configuration of a Proxmox VM, which has no XML.
+	Config string `json:"config,omitempty"`
+
 	// StayOff is the word of the other site, at a failback, that home shall not start the machine.
 	StayOff bool `json:"stay_off,omitempty"`
 
@@ -55,6 +65,9 @@ type Definition struct {
 
 	State `json:"-"`
 }
+
+// Text returns the configuration in the form that the machine's hypervisor uses.
+func (d *Definition) Text() string { return cmp.Or(d.Config, d.XML) }
 
 // Observed is what home knows about a machine that its persistent XML does not say.
 type Observed struct {
@@ -135,7 +148,7 @@ func (d *Definition) setFile(name string, data []byte) bool {
 		d.DTB = data
 	case "nvram":
 		d.NVRAM = data
-	case tpm2File, tpm12File:
+	case tpm2File, tpm12File, ProxmoxTPM:
 		if d.TPM == nil {
 			d.TPM = map[string][]byte{}
 		}
@@ -162,6 +175,6 @@ func (d *Definition) Dump(w io.Writer) error {
 			text = fmt.Appendf(text, "CD or other medium in drive %q is not copied: %q\n", m.Target, m.Problem)
 		}
 	}
-	_, err := w.Write(append(text, d.XML...))
+	_, err := w.Write(append(text, d.Text()...))
 	return err
 }

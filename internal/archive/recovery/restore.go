@@ -251,7 +251,8 @@ func (o Options) unpackMachine(image string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	files := map[string][]byte{"domain.xml": []byte(d.XML), "kernel": d.Kernel, "initrd": d.Initrd, "dtb": d.DTB}
+	files := map[string][]byte{"domain.xml": []byte(d.XML), "vm.conf": []byte(d.Config), vm.ProxmoxTPM: d.TPM[vm.ProxmoxTPM],
+		"kernel": d.Kernel, "initrd": d.Initrd, "dtb": d.DTB}
 	for _, m := range d.Media {
 		files["medium-"+m.Target] = m.Data
 	}

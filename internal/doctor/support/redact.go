@@ -113,7 +113,7 @@ func redactMessage(m proto.Message) ([]byte, error) {
 }
 
 // settingKeys matches the configuration keys whose values are included.
-var settingKeys = regexp.MustCompile(`^(name|data_dir|run_dir|listen|advertise|identity|scripts|memory|bookmark_every|lease|safe_at|relay_copies|relay_wait|` +
+var settingKeys = regexp.MustCompile(`^(name|data_dir|run_dir|listen|advertise|identity|hypervisor|scripts|memory|bookmark_every|lease|safe_at|relay_copies|relay_wait|` +
 	`console\.(listen|session|roaming)|(log|metrics|libvirt|source|target|runner|relay|journal|redundancy|nbd|verify|link|hooks|capture)\..*)$`)
 
 // secretKeys matches keys that are omitted even if they are added to one of the sections above.

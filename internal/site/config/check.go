@@ -30,6 +30,9 @@ func Check(c *Config) Faults {
 	k.oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error")
 	k.oneOf("log.format", c.Log.Format, "text", "json")
 	k.metrics(c.Metrics.Listen)
+	if c.Hypervisor != "" {
+		k.oneOf("hypervisor", c.Hypervisor, "libvirt", "proxmox")
+	}
 	k.libvirt(c.Libvirt)
 	if c.Scripts != "" {
 		k.path("scripts", c.Scripts)

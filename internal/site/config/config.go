@@ -27,6 +27,8 @@ type Config struct {
 	Runner    *Runner `yaml:"runner"`
 	Relay     *Relay  `yaml:"relay"`
 
+	Hypervisor string `yaml:"hypervisor"` // `libvirt` or `proxmox`. If unset: `proxmox` on a computer that has `qm` and no libvirt.
+
 	Console *Console `yaml:"console"` // nil: none is served
 }
 

@@ -9,6 +9,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 )
 
 // State is what a domain does.
@@ -22,8 +23,9 @@ const (
 	Stalled State = "stalled" // paused by an I/O error, which the guest has not seen
 )
 
-// Domain is a domain at one moment.
+// Domain is a domain at one moment. Package proxmox describes its VMs with it too.
 type Domain struct {
+	Kind       vm.Kind
 	Name       string
 	State      State
 	Run        int32 // libvirt's ID, another at each start; -1 while it is off

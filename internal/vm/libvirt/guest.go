@@ -5,7 +5,13 @@ import (
 	"net/netip"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
+
+	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
 )
+
+// Kind returns the kind of libvirt's machines.
+func (c *Conn) Kind() vm.Kind { return vm.Libvirt }
 
 // Addresses returns a guest's IP addresses, from each of DHCP, ARP and its agent that knows any.
 func (c *Conn) Addresses(ctx context.Context, name string) (out []string, err error) {
@@ -32,7 +38,12 @@ type GuestInterface struct {
 }
 
 // GuestInterfaces asks the guest agent for the guest's interfaces. It leaves out addresses that are not valid.
-func (c *Conn) GuestInterfaces(ctx context.Context, name string) (out []GuestInterface, _ error) {
+func (c *Conn) GuestInterfaces(ctx context.Context, name string) ([]GuestInterface, error) {
+	return AskInterfaces(ctx, c, name)
+}
+
+// AskInterfaces is GuestInterfaces for any hypervisor.
+func AskInterfaces(ctx context.Context, agent readdress.GuestAgent, name string) (out []GuestInterface, _ error) {
 	var reply []struct {
 		Name      string
 		MAC       string `json:"hardware-address"`
@@ -41,7 +52,7 @@ func (c *Conn) GuestInterfaces(ctx context.Context, name string) (out []GuestInt
 			Prefix  int
 		} `json:"ip-addresses"`
 	}
-	if err := c.Agent(ctx, name, "guest-network-get-interfaces", nil, &reply); err != nil {
+	if err := agent.Agent(ctx, name, "guest-network-get-interfaces", nil, &reply); err != nil {
 		return nil, err
 	}
 	for _, i := range reply {
