@@ -1,0 +1,102 @@
+package proxmox
+
+// swtpm keeps a VM's TPM state in a volume that QEMU does not open, so it cannot be part of a cut.
+// The state contains keys, so it passes to and from qemu-img in memory.
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// tpmSize is the size with which Proxmox creates the volume.
+const tpmSize = 4 << 20
+
+// tpmVolume returns the address and format of the VM's TPM volume. The address is empty if there is none.
+func (c *Conn) tpmVolume(ctx context.Context, d *libvirt.Domain) (address, format string, _ error) {
+	conf, err := ParseConfig(d.XML)
+	if conf[vm.ProxmoxTPM] == "" {
+		return "", "", err
+	}
+	k := conf.disk(vm.ProxmoxTPM, "")
+	address, err = c.Activate(ctx, k.Source)
+	return address, k.Driver.Type, err
+}
+
+// LoadTPM returns the content of a VM's TPM volume without its trailing zeros, or nil if the VM has none.
+// swtpm may be writing, so the volume is read until two reads agree.
+func (c *Conn) LoadTPM(ctx context.Context, d *libvirt.Domain) ([]byte, error) {
+	address, format, err := c.tpmVolume(ctx, d)
+	if address == "" {
+		return nil, err
+	}
+	var previous []byte
+	for try := range 6 {
+		state, err := qemuImg(ctx, nil, "dd", "-U", "-f", format, "-O", "raw", fmt.Sprint("bs=", tpmSize), "count=1", "if="+address, "of=/dev/fd/3")
+		if err != nil {
+			return nil, &redoubt.Error{Op: "read the TPM state of VM", Object: d.Name, Err: err}
+		}
+		if try > 0 && bytes.Equal(state, previous) {
+			return bytes.Clone(bytes.TrimRight(state, "\x00")), nil // the clone frees the zeros
+		}
+		previous = state
+	}
+	return nil, &redoubt.Error{Op: "read the TPM state of VM", Object: d.Name, Err: fmt.Errorf("it changed during each read: %w", redoubt.ErrUnavailable)}
+}
+
+// StoreTPM durably replaces the TPM state of a VM that is off. It does nothing if state is empty or the VM has no TPM.
+func (c *Conn) StoreTPM(ctx context.Context, d *libvirt.Domain, state []byte) error {
+	failed := func(err error) error {
+		return &redoubt.Error{Op: "write the TPM state of VM", Object: d.Name, Err: err}
+	}
+	if len(state) == 0 {
+		return nil
+	} else if len(state) > tpmSize {
+		return failed(fmt.Errorf("the state is larger than 4 MiB: %w", redoubt.ErrInvalid))
+	}
+	address, format, err := c.tpmVolume(ctx, d)
+	if address == "" {
+		return err
+	}
+	if run, _ := c.Process(d.Name); run > 0 {
+		return failed(fmt.Errorf("the VM is running: %w", redoubt.ErrState))
+	}
+	// swtpm shrinks a raw file to the size of its state.
+	if info, err := os.Stat(address); err == nil && format == "raw" && info.Mode().IsRegular() && info.Size() < tpmSize {
+		if err := os.Truncate(address, tpmSize); err != nil {
+			return failed(err)
+		}
+	}
+	whole := make([]byte, tpmSize)
+	copy(whole, state)
+	// The default cache mode of convert never syncs.
+	if _, err := qemuImg(ctx, whole, "convert", "-n", "-t", "writethrough", "-f", "raw", "-O", format, "/dev/fd/3", address); err != nil {
+		return failed(err)
+	}
+	return nil
+}
+
+// qemuImg runs qemu-img with a file in memory as /dev/fd/3, and returns the file's content afterwards.
+func qemuImg(ctx context.Context, content []byte, args ...string) ([]byte, error) {
+	fd, err := unix.MemfdCreate("tpm", unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, err
+	}
+	f := os.NewFile(uintptr(fd), "tpm")
+	defer f.Close()
+	if _, err := f.WriteAt(content, 0); err != nil {
+		return nil, err
+	}
+	if _, err := execute(ctx, "qemu-img", append([]string{"qemu-img"}, args...), f); err != nil {
+		return nil, err
+	}
+	return io.ReadAll(f)
+}
