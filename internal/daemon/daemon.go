@@ -28,6 +28,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/site/calls"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/internal/vm/hostcluster"
+	"github.com/redoubt-dr/redoubt/internal/vm/hypervisor"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -38,6 +39,7 @@ const shutdownTimeout = 5 * time.Second
 type node struct {
 	cfg     *config.Config
 	machine Machine
+	virt    hypervisor.Hypervisor
 	cred    *pki.Credentials
 	mux     *netmux.Mux
 	tunnels tunnels
@@ -61,6 +63,7 @@ type node struct {
 
 func newNode(l *Process, cfg *config.Config, log *slog.Logger, in *handover.Inherited) *node {
 	n := &node{cfg: cfg, machine: l.machine, log: log, started: time.Now(), shutdown: newShutdown(l.end), sockets: handover.NewSockets(in.Listeners)}
+	n.virt = hypervisor.Open(cfg.Hypervisor, cfg.Libvirt.Socket)
 	n.online, n.goOffline = context.WithCancel(context.Background())
 	n.machine.Dial = dialWhile(n.online, n.machine.Dial)
 	return n

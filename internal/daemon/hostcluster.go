@@ -5,22 +5,37 @@ import (
 
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/vm/hostcluster"
-	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/internal/vm/move"
+	"github.com/redoubt-dr/redoubt/internal/vm/proxmox"
 )
 
 // newClusterMember returns the part of a host that follows VMs between the hosts in libvirt.cluster.
+// On Proxmox that list defaults to the cluster's nodes.
 func newClusterMember(n *node, site rpc.CallFunc, gate *move.Gate) *hostcluster.Member {
-	return &hostcluster.Member{Name: n.cfg.Name, Hosts: n.cfg.Libvirt.Cluster, Call: site, Groups: n.groups,
-		Hypervisor: libvirt.New(n.cfg.Libvirt.Socket), Logger: n.log,
+	m := &hostcluster.Member{Name: n.cfg.Name, Hosts: n.cfg.Libvirt.Cluster, Call: site, Groups: n.groups,
+		Hypervisor: n.virt, Logger: n.log,
 		Gate: func(ctx context.Context, reasons map[string]string) error {
 			return gate.Replace(ctx, "cluster", reasons)
 		}}
+	p, ok := n.virt.(*proxmox.Conn)
+	if !ok {
+		return m
+	}
+	if m.Enforce = gate.Fence; len(m.Hosts) == 0 {
+		m.FindHosts = func() ([]string, error) {
+			local, all, err := p.Nodes()
+			if local != n.cfg.Name { // the other daemons would not know this one
+				return nil, err
+			}
+			return all, err
+		}
+	}
+	return m
 }
 
 // newFence returns the part of a host that stops failed-over VMs whose groups it cannot open.
 func newFence(n *node, site rpc.CallFunc, gate *move.Gate) *hostcluster.Fence {
-	return &hostcluster.Fence{Call: site, Unopened: n.groups.UnopenedVMs, Hypervisor: libvirt.New(n.cfg.Libvirt.Socket), Logger: n.log,
+	return &hostcluster.Fence{Call: site, Unopened: n.groups.UnopenedVMs, Hypervisor: n.virt, Logger: n.log,
 		Gate: func(ctx context.Context, reasons map[string]string) error {
 			return gate.Replace(ctx, "unopened", reasons)
 		}}

@@ -18,7 +18,7 @@ func shareInventory(n *node, svc *service.Service, src *sourceRole, tgt *targetR
 	if src == nil {
 		return func(context.Context) {}
 	}
-	machines := move.NewRemote(n.cfg, n.log)
+	machines := move.NewRemote(n.cfg, n.virt, n.log)
 	svc.ManageMachines(machines, remote.New(n.cfg, n.log))
 	return func(ctx context.Context) {
 		stop := inBackground(func(ctx context.Context) { svc.AdvertiseAddress(ctx, src.site.Call) })

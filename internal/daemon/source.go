@@ -37,8 +37,8 @@ func openSource(n *node) (*sourceRole, error) {
 	share, renew := newShare(n, sc.TargetsNow)
 	sc.Link, sc.KeepTrying = share, true
 	site := &rpc.Any{Pool: rpc.NewPool(n.dialSite(netmux.ProtoSite)), Addrs: sc.TargetsNow, Patience: 10 * time.Second}
-	gate := move.NewGate(n.cfg, n.log)
-	vms := &home.Host{Config: n.cfg, Call: site.Call, Logger: n.log, Now: time.Now, Gate: gate}
+	gate := move.NewGate(n.cfg, n.virt, n.log)
+	vms := &home.Host{Config: n.cfg, Call: site.Call, Logger: n.log, Now: time.Now, Gate: gate, Hypervisor: n.virt}
 	sc.Tenant = n.tenants(vms)
 	if m.Tenant != nil {
 		sc.Tenant = m.Tenant

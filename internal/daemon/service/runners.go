@@ -181,8 +181,10 @@ type domainNames map[redoubt.GroupID]struct{ name, runner string }
 func (s *runners) domainNames() domainNames {
 	c, names := s.target.Node.Catalog(), domainNames{}
 	for _, g := range c.Groups() {
-		name := home.Reported(c, &adminv1.Group{Id: string(g.ID), Uuid: g.UUID}).GetName()
-		if name != "" && g.State != catalog.StateUnprotected && dispatch.IsMachine(g.Disks) {
+		machine := home.Reported(c, &adminv1.Group{Id: string(g.ID), Uuid: g.UUID})
+		name := machine.GetName()
+		named := name != "" && machine.GetHypervisor() == "" // a Proxmox VM gets any free VMID
+		if named && g.State != catalog.StateUnprotected && dispatch.IsMachine(g.Disks) {
 			m, _ := s.target.Dispatcher.Mapping(g.ID) // its own check tells
 			names[g.ID] = struct{ name, runner string }{name, m["runner"]}
 		}

@@ -41,7 +41,7 @@ func (k *Reconciler) watchAddresses(ctx context.Context) {
 			return
 		case d = <-k.withAgent:
 		}
-		facts := guestAddresses(ctx, k.libvirt, d)
+		facts := guestAddresses(ctx, k.virt, d)
 		store, pause := watch.decide(k.records.now().Addresses.Origin, facts.Origin)
 		if store {
 			_ = k.records.change(func(r *record) { // the rounds report a record that cannot be written

@@ -17,6 +17,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/disk/capture"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/internal/vm/snapshot"
 	"github.com/redoubt-dr/redoubt/source"
@@ -31,7 +32,7 @@ type Groups interface {
 
 // captureState is the part of a Reconciler that only snapshot capture uses.
 type captureState struct {
-	machine atomic.Pointer[snapshot.Machine]
+	machine atomic.Pointer[snapshot.Capturer]
 	defined atomic.Bool // the definition has been written since this host became the writer
 	gate    sync.Mutex  // held by updateGate
 
@@ -47,18 +48,21 @@ var (
 	_ capture.Watcher = (*Reconciler)(nil)
 )
 
-func (h *Host) machine(id uuid.UUID) *snapshot.Machine {
-	l := h.Config.Libvirt
-	return snapshot.New(snapshot.Options{Libvirt: libvirt.New(l.Socket), UUID: id, ScratchDir: l.ScratchDir(), RunDir: h.Config.RunDir, Group: l.Group,
+func (h *Host) machine(id uuid.UUID) snapshot.Capturer {
+	l, virt := h.Config.Libvirt, h.hypervisor()
+	if virt.Kind() == vm.Proxmox {
+		l.Scratch = cmp.Or(l.Scratch, proxmoxScratchDir)
+	}
+	return snapshot.For(virt, snapshot.Options{UUID: id, ScratchDir: l.ScratchDir(), RunDir: h.Config.RunDir, Group: l.Group,
 		InCluster: len(l.Cluster) > 0, Logger: h.Logger.With("vm", id.String())})
 }
 
-// Unblock lets the VM of a group that is being deleted start. It does not call libvirt.
+// Unblock lets the VM of a group that is being deleted start. It does not call the hypervisor.
 func (h *Host) Unblock(group, domain string) error {
 	return h.Gate.Forget(gateOwner(redoubt.GroupID(group)), domain)
 }
 
-// Forget removes the bitmaps and scratch files of a VM, and the hook if no other VM needs it.
+// Forget removes the bitmaps and scratch files of a VM, its fence, and the hook if no other VM needs it.
 func (h *Host) Forget(ctx context.Context, domain string) error {
 	id, err := uuid.Parse(domain)
 	if err != nil {
@@ -71,28 +75,31 @@ func (h *Host) Forget(ctx context.Context, domain string) error {
 	if errors.Is(err, redoubt.ErrNotFound) {
 		err = nil
 	}
-	return errors.Join(err, h.Gate.UpdateHook(ctx))
+	return errors.Join(err, h.Gate.Enforce(ctx, domain))
 }
 
-func (k *Reconciler) machine() (*snapshot.Machine, error) {
+func (k *Reconciler) machine() (snapshot.Capturer, error) {
 	if m := k.capture.machine.Load(); m != nil {
-		return m, nil
+		return *m, nil
 	}
 	r, err := k.records.load()
 	if err != nil || r.UUID == uuid.Nil {
 		return nil, cmp.Or(err, fmt.Errorf("the group's VM is not known yet: %w", redoubt.ErrUnavailable))
 	}
-	k.capture.machine.CompareAndSwap(nil, k.host.machine(r.UUID))
-	return k.capture.machine.Load(), nil
+	k.capture.machine.CompareAndSwap(nil, new(k.host.machine(r.UUID)))
+	return k.machine()
 }
 
 // readyMachine returns the machine if a cut of it would be a recovery point that can be started.
-func (k *Reconciler) readyMachine(ctx context.Context) (*snapshot.Machine, error) {
+func (k *Reconciler) readyMachine(ctx context.Context) (snapshot.Capturer, error) {
 	if !k.capture.defined.Load() && k.isWriter() { // the cut that ends a failback is not read
 		return nil, redoubt.NewRemoteError("the VM's definition has not been copied yet", capture.ErrBusy)
 	}
 	d, err := k.domain(ctx)
-	if err != nil {
+	if node := k.otherNode(err); node != "" {
+		return nil, &redoubt.Error{Op: "take a snapshot of VM", Object: k.records.now().Name, Err: redoubt.NewRemoteError("the VM has moved to node "+node+", which has not taken over its protection", capture.ErrBusy),
+			Hint: "join that node to the site under the name " + node + ", and run redoubt doctor there; or migrate the VM back"}
+	} else if err != nil {
 		return nil, err
 	}
 	if k.records.now().hasMigrated(d) {
@@ -109,6 +116,9 @@ func (k *Reconciler) readyMachine(ctx context.Context) (*snapshot.Machine, error
 // and write counters are local, so a start on another host would go unnoticed. A planned failover
 // blocks that start.
 func (k *Reconciler) checkSharedDevices(ctx context.Context, d *libvirt.Domain) error {
+	if d.Kind == vm.Proxmox { // only the node that has the configuration can start the VM
+		return nil
+	}
 	if job, _ := k.departure.UnderWay(k.host.Now()); job != 0 || d.State != libvirt.Off || len(k.host.Config.Libvirt.Cluster) < 2 {
 		return nil
 	}
@@ -116,7 +126,7 @@ func (k *Reconciler) checkSharedDevices(ctx context.Context, d *libvirt.Domain) 
 		if _, ours := k.nameOf(disk); !ours {
 			continue
 		}
-		path, err := k.libvirt.PathOf(ctx, disk.Source)
+		path, err := k.virt.PathOf(ctx, disk.Source)
 		if err != nil {
 			return err
 		}
@@ -146,7 +156,7 @@ func (k *Reconciler) Cut(ctx context.Context, since string, disks []string) (cap
 	cut, err := m.Cut(ctx, since, disks)
 	if job, _ := k.departure.UnderWay(k.host.Now()); job != 0 && err == nil {
 		// The VM may have been started since the last round saw it off.
-		if state, _ := k.libvirt.State(ctx, k.records.now().Name); state != libvirt.Off {
+		if state, _ := k.virt.State(ctx, k.records.now().Name); state != libvirt.Off {
 			k.departure.Answer(job, false, nil)
 		}
 	}
@@ -165,7 +175,7 @@ func (k *Reconciler) Open(ctx context.Context, disks []string) (capture.Storage,
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(k.updateGate(), k.host.Gate.UpdateHook(ctx)); err != nil { // not all storage has locks
+	if err := k.enforceGate(ctx); err != nil { // not all storage has locks
 		return nil, err
 	}
 	if err := k.checkOverwritable(ctx, disks); err != nil {
@@ -181,7 +191,7 @@ func (k *Reconciler) findCaptured(ctx context.Context) (*libvirt.Domain, error) 
 	if err != nil {
 		return nil, trouble("of group "+string(k.id), "set capture.vm to the output of virsh domuuid", "the group's settings name no VM")
 	}
-	d, err := k.libvirt.Find(ctx, id)
+	d, err := k.virt.Find(ctx, id)
 	capturing := k.group.MayWrite() == nil
 	return d, errors.Join(err, k.records.change(func(r *record) {
 		if r.UUID != id {
@@ -219,7 +229,7 @@ func (k *Reconciler) setCaptured(ctx context.Context, renewExclusions bool) erro
 
 // tendCaptured is tend for snapshot capture. d may be nil, for the reason in unseen.
 func (k *Reconciler) tendCaptured(ctx context.Context, d *libvirt.Domain, job uint64, unseen error) error {
-	err := errors.Join(unseen, k.updateGate(), k.host.Gate.UpdateHook(ctx))
+	err := errors.Join(unseen, k.enforceGate(ctx))
 	if d != nil {
 		err = errors.Join(err, k.undoLeftoverShutdown(ctx, d))
 	}

@@ -27,7 +27,7 @@ func (k *Reconciler) evict(ctx context.Context, d *libvirt.Domain) error {
 	}
 	crashpoint.Here("home.evict.autostart")
 	if ours && d.Saved {
-		err = errors.Join(err, k.libvirt.DropSave(ctx, d.Name))
+		err = errors.Join(err, k.virt.DropSave(ctx, d.Name))
 		if d.State == libvirt.Off {
 			d.Live = d.Config
 		}
@@ -35,7 +35,7 @@ func (k *Reconciler) evict(ctx context.Context, d *libvirt.Domain) error {
 	if d.State != libvirt.Off && k.uses(d.Live) {
 		err = errors.Join(err, k.keepDefined(ctx, d))
 		k.log.Warn("powering off the VM, because its group has failed over to the secondary site", "machine", d.Name)
-		if failed := k.libvirt.Destroy(ctx, d.Name); failed != nil {
+		if failed := k.virt.Destroy(ctx, d.Name); failed != nil {
 			return errors.Join(err, failed)
 		}
 		d.State, d.Live = libvirt.Off, d.Config
@@ -72,8 +72,8 @@ func (k *Reconciler) welcome(ctx context.Context, d *libvirt.Domain, role source
 		}
 	}
 	if !cancelled && ours && d.State == libvirt.Off {
-		if start, err = k.takeBack(d); err != nil {
-			hint := "virsh start starts the VM with the firmware variables that it had on this host before the failover"
+		if start, err = k.takeBack(ctx, d); err != nil {
+			hint := k.hint("virsh", "qm") + " start starts the VM with the firmware variables that it had on this host before the failover"
 			if k.group.Captured() {
 				hint = "after redoubt vm release, " + hint
 			}
@@ -105,7 +105,7 @@ func (k *Reconciler) welcome(ctx context.Context, d *libvirt.Domain, role source
 
 // takeBack stores the state that belongs to the disks as they have come back. Nothing else of
 // the definition is taken: the other site does not decide what runs on this host.
-func (k *Reconciler) takeBack(d *libvirt.Domain) (start bool, err error) {
+func (k *Reconciler) takeBack(ctx context.Context, d *libvirt.Domain) (start bool, err error) {
 	def, err := k.read()
 	if errors.Is(err, vm.ErrNoDefinition) {
 		k.log.Warn("not starting the VM: the failover used a recovery point from a time when redoubt vm protect or redoubt vm release was moving the VM's disks", "machine", d.Name)
@@ -113,6 +113,9 @@ func (k *Reconciler) takeBack(d *libvirt.Domain) (start bool, err error) {
 	}
 	if err != nil {
 		return false, err
+	}
+	if p := k.proxmox(); p != nil {
+		return !def.StayOff, k.storeTPM(ctx, p, d, def.TPM[vm.ProxmoxTPM])
 	}
 	paths := k.statePaths(d)
 	if own, err := paths.Load(); err == nil && own.Equal(def.State) {
@@ -138,6 +141,6 @@ func (k *Reconciler) inherit(ctx context.Context, d *libvirt.Domain) error {
 	if err := k.renewGenerationID(ctx, d); err != nil || !own.Equal(vm.State{}) {
 		return err
 	}
-	_, err = k.takeBack(d)
+	_, err = k.takeBack(ctx, d)
 	return err
 }

@@ -40,6 +40,9 @@ func (k *Reconciler) Freeze(ctx context.Context) error {
 	if err := k.thaw(ctx); err != nil {
 		return err
 	}
+	if err := k.busy(); err != nil { // a backup freezes the guest itself, and no cut could follow
+		return err
+	}
 	if k.group.Captured() {
 		m, err := k.machine()
 		if err != nil {
@@ -53,11 +56,11 @@ func (k *Reconciler) Freeze(ctx context.Context) error {
 		return err
 	}
 	k.freezing.wanted = true
-	_, err := k.libvirt.Freeze(ctx, k.records.now().Name)
+	_, err := k.virt.Freeze(ctx, k.records.now().Name)
 	crashpoint.Here("home.guest.frozen")
 	if errors.Is(err, libvirt.ErrFreezeDisabled) { // not ours to thaw
 		return &redoubt.Error{Op: "freeze the guest through its agent", Err: errors.Join(err, k.setFrozen(false)),
-			Hint: "another program has frozen the guest (virsh domfsthaw thaws it), or the guest agent's configuration forbids freezing"}
+			Hint: "another program has frozen the guest (" + k.hint("virsh domfsthaw", "qm guest cmd VMID fsfreeze-thaw") + " thaws it), or the guest agent's configuration forbids freezing"}
 	}
 	return err
 }
@@ -94,9 +97,9 @@ func (k *Reconciler) thaw(ctx context.Context) error {
 	if !r.Frozen {
 		return nil
 	}
-	if _, err := k.libvirt.Thaw(ctx, r.Name); err != nil && !errors.Is(err, redoubt.ErrNotFound) {
-		if state, _ := k.libvirt.State(ctx, r.Name); state != libvirt.Off {
-			return &redoubt.Error{Op: "thaw the guest", Err: err, Hint: "the guest may still be frozen; it is thawed as soon as libvirt and the guest agent respond"}
+	if _, err := k.virt.Thaw(ctx, r.Name); err != nil && !errors.Is(err, redoubt.ErrNotFound) {
+		if state, _ := k.virt.State(ctx, r.Name); state != libvirt.Off {
+			return &redoubt.Error{Op: "thaw the guest", Err: err, Hint: "the guest may still be frozen; it is thawed as soon as " + k.hint("libvirt", "QEMU") + " and the guest agent respond"}
 		}
 	}
 	return k.setFrozen(false)

@@ -22,6 +22,9 @@ func (k *Reconciler) renewGenerationID(ctx context.Context, d *libvirt.Domain) e
 	if d.Config.GenID == nil {
 		return nil
 	}
+	if p := k.proxmox(); p != nil {
+		return p.RenewGenerationID(ctx, d.Name)
+	}
 	id := uuid.NewString()
 	err := k.libvirt.Edit(ctx, d.Name, func(doc *etree.Document) (bool, error) {
 		e := doc.FindElement("domain/genid")

@@ -20,7 +20,7 @@ func (k *Reconciler) findMedia(ctx context.Context, d *libvirt.Domain) (media []
 		if libvirt.IsExport(disk.Source, k.socket) || libvirt.Writable(disk) || disk.Source == nil {
 			continue
 		}
-		path, err := k.libvirt.PathOf(ctx, disk.Source)
+		path, err := k.virt.PathOf(ctx, disk.Source)
 		m := vm.Medium{Target: disk.Target.Dev, Path: path}
 		switch {
 		case errors.Is(err, redoubt.ErrUnavailable):

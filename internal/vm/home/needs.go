@@ -8,9 +8,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/internal/vm/storage"
 )
@@ -27,7 +29,7 @@ func (k *Reconciler) probeStart(ctx context.Context, d *libvirt.Domain, unseen e
 			addLine(&r.Lacks, "%v", err)
 		}
 	}
-	files := storage.NewHost(k.libvirt, "")
+	files := storage.NewHost(k.virt, "")
 	open := func(what, path string) {
 		if !filepath.IsAbs(path) {
 			return
@@ -48,11 +50,14 @@ func (k *Reconciler) probeStart(ctx context.Context, d *libvirt.Domain, unseen e
 			continue
 		}
 		for _, layer := range libvirt.Layers(disk) {
-			path, err := k.libvirt.PathOf(ctx, layer)
+			path, err := k.virt.PathOf(ctx, layer)
 			if err != nil {
 				addLine(&r.Lacks, "drive %s: %v", disk.Target.Dev, err)
 			}
-			open("drive "+disk.Target.Dev, path)
+			// Proxmox creates the device of a volume when it starts the VM.
+			if inactive := d.Kind == vm.Proxmox && layer.Volume != nil && strings.HasPrefix(path, "/dev/"); !inactive {
+				open("drive "+disk.Target.Dev, path)
+			}
 		}
 	}
 	open("emulator", d.Config.Devices.Emulator)
@@ -74,7 +79,7 @@ func (k *Reconciler) probeStart(ctx context.Context, d *libvirt.Domain, unseen e
 
 func (k *Reconciler) probeInterface(ctx context.Context, s *libvirtxml.DomainInterfaceSource) error {
 	find := func(kind, name string) error {
-		if !k.libvirt.HasInterface(ctx, name) {
+		if !k.virt.HasInterface(ctx, name) {
 			return fmt.Errorf("the network %s %s was not found", kind, name)
 		}
 		return nil

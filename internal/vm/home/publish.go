@@ -24,6 +24,9 @@ const refreshEvery = 10 * time.Minute
 // group's disks, or one of them, is not theirs: they keep the last one.
 func (k *Reconciler) publish(ctx context.Context, d *libvirt.Domain) (err error) {
 	def := &vm.Definition{Name: d.Name, XML: d.XML}
+	if d.Kind == vm.Proxmox {
+		def = &vm.Definition{Kind: d.Kind, Name: d.Name, Config: d.XML}
+	}
 	for _, disk := range d.Config.Devices.Disks {
 		name, _ := k.nameOf(disk)
 		if k.isMember(name) && !k.detached(d, name) {
@@ -38,7 +41,10 @@ func (k *Reconciler) publish(ctx context.Context, d *libvirt.Domain) (err error)
 	}
 	k.offerToAddressWatcher(d)
 	last := k.records.now().LastRun
-	state, missing := locateState(d, last, k.host.Config.Libvirt.TPMDir())
+	if err := k.refreshTPM(ctx, d); err != nil {
+		return err
+	}
+	state, missing := k.locateState(d)
 	if def.Observed = (&vm.Observed{Missing: missing, Differences: unsavedHardware(d), Addresses: k.records.now().Addresses}); last != nil {
 		def.Observed.Firmware, def.Observed.Agent = last.Firmware, last.Agent
 	}
@@ -47,7 +53,7 @@ func (k *Reconciler) publish(ctx context.Context, d *libvirt.Domain) (err error)
 	for _, m := range def.Media {
 		files = append(files, m.Path)
 	}
-	mark := fingerprint(def, files, k.host.Now()) + fmt.Sprint(k.group.Members())
+	mark := fingerprint(def, files, k.host.Now()) + fmt.Sprint(k.group.Members(), k.tpm.serial)
 	if k.group.Captured() && !k.capture.defined.Load() {
 		k.published = ""
 	}
@@ -61,7 +67,7 @@ func (k *Reconciler) publish(ctx context.Context, d *libvirt.Domain) (err error)
 		k.published = mark
 		return nil
 	}
-	if k.group.Captured() {
+	if k.group.Captured() && d.Kind == vm.Libvirt {
 		versions, err := k.libvirt.Versions(ctx)
 		if err != nil {
 			return err
@@ -78,7 +84,13 @@ func (k *Reconciler) publish(ctx context.Context, d *libvirt.Domain) (err error)
 		return &redoubt.Error{Op: "copy the definition of VM", Object: d.Name, Err: err,
 			Hint: "recovery points keep the VM's previous definition until redoubtd can read the file; its systemd unit hides /tmp and /var/tmp from it"}
 	}
-	k.keepLastState(def, expectedState(d, last, state))
+	expected := expectedState(d, last, state)
+	if len(k.tpm.state) > 0 {
+		def.TPM = map[string][]byte{vm.ProxmoxTPM: k.tpm.state}
+	} else if k.tpm.err != nil {
+		expected.TPM = vm.ProxmoxTPM
+	}
+	k.keepLastState(def, expected)
 	loadMedia(def, k.read)
 	if err := k.write(ctx, def); err != nil {
 		return err
@@ -141,7 +153,7 @@ func (k *Reconciler) hasLeft(d *libvirt.Domain) bool {
 
 // fingerprint changes when def or one of the files does, without reading them.
 func fingerprint(def *vm.Definition, files []string, now time.Time) string {
-	mark := fmt.Sprint(now.Truncate(refreshEvery).Unix(), def.Disks, def.XML, def.Media, def.Observed)
+	mark := fmt.Sprint(now.Truncate(refreshEvery).Unix(), def.Disks, def.Text(), def.Media, def.Observed)
 	for _, path := range files {
 		var st unix.Stat_t
 		if unix.Stat(path, &st) == nil {

@@ -55,7 +55,7 @@ func (k *Reconciler) Probe(ctx context.Context) (r Readiness) {
 	var d *libvirt.Domain
 	err := k.unnamed()
 	if known := k.records.now(); known.Name != "" {
-		d, err = k.libvirt.Find(ctx, known.UUID)
+		d, err = k.virt.Find(ctx, known.UUID)
 	}
 	switch {
 	case !writer:
@@ -71,7 +71,7 @@ func (k *Reconciler) Probe(ctx context.Context) (r Readiness) {
 
 // probeDisks opens the disks of a VM with snapshot capture as they will be opened once it is off.
 func (k *Reconciler) probeDisks(ctx context.Context, d *libvirt.Domain) (r Readiness) {
-	files := storage.NewHost(k.libvirt, k.host.Config.RunDir)
+	files := storage.NewHost(k.virt, k.host.Config.RunDir)
 	for _, disk := range d.Config.Devices.Disks {
 		if _, ours := k.nameOf(disk); !ours || disk.Source == nil {
 			continue

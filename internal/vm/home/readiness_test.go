@@ -12,7 +12,8 @@ func TestReadinessForAFailback(t *testing.T) {
 	cd := func(source string) string {
 		return "<disk type='file' device='cdrom'>" + source + "<target dev='sda'/></disk>"
 	}
-	k := &Reconciler{Reporter: &Reporter{}, socket: "/vm.sock", libvirt: libvirt.New(t.TempDir() + "/none")}
+	conn := libvirt.New(t.TempDir() + "/none")
+	k := &Reconciler{Reporter: &Reporter{}, socket: "/vm.sock", virt: conn, libvirt: conn}
 	for _, c := range []struct{ device, lack string }{
 		{"<disk type='network'>" + export + "<target dev='vda'/></disk>", ""},
 		{"<disk type='file'><source file='/'/><backingStore type='network'>" + export + "</backingStore><target dev='vda'/></disk>", "will not be started"},

@@ -2,7 +2,7 @@
 // on the group's disk up to date, freezes the guest for bookmarks, and stops and starts the
 // machine as production leaves and returns.
 //
-// Each round compares libvirt's domain with the group's role and a durable record, and does what
+// Each round compares the hypervisor's domain with the group's role and a durable record, and does what
 // is missing. What is to be undone is recorded before it is done, so a kill at any moment only
 // repeats a step. No rule of safety depends on it: fenced disks take no writes in any case.
 // The exception is a VM with snapshot capture, which keeps its own disks: see gate.go.
@@ -27,6 +27,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/hypervisor"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/source"
 )
@@ -45,8 +46,9 @@ type Host struct {
 	Now    func() time.Time
 
 	// For snapshot capture. Groups is not used before a group runs.
-	Gate   Gate
-	Groups Groups
+	Gate       Gate
+	Groups     Groups
+	Hypervisor hypervisor.Hypervisor // nil: libvirt
 
 	census census
 }
@@ -56,7 +58,8 @@ type Host struct {
 type Reconciler struct {
 	*Reporter
 	socket  string
-	libvirt *libvirt.Conn
+	virt    hypervisor.Hypervisor
+	libvirt *libvirt.Conn // for what Proxmox lacks, such as continuous capture
 
 	due       bell.Bell // a round
 	records   records
@@ -75,14 +78,22 @@ type Reconciler struct {
 	completed string     // when addReconnect last succeeded
 	clone     string     // another domain that has disks of the group
 	asked     time.Time  // when the guest was last asked to shut down
+	tpm       tpmCopy
 }
 
 // Tenant is source.Config.Tenant.
 func (h *Host) Tenant(id redoubt.GroupID, g source.Premises) source.Tenant {
-	k := &Reconciler{Reporter: h.Reporter(id, g), socket: h.Config.NBDSocket(string(id)), libvirt: libvirt.New(h.Config.Libvirt.Socket),
+	k := &Reconciler{Reporter: h.Reporter(id, g), socket: h.Config.NBDSocket(string(id)), virt: h.hypervisor(), libvirt: libvirt.New(h.Config.Libvirt.Socket),
 		due: bell.New(), records: records{group: g}, withAgent: make(chan *libvirt.Domain)}
 	k.departure = NewDeparture(k.due, h.Now())
 	return k
+}
+
+func (h *Host) hypervisor() hypervisor.Hypervisor {
+	if h.Hypervisor == nil {
+		return libvirt.New(h.Config.Libvirt.Socket)
+	}
+	return h.Hypervisor
 }
 
 func (k *Reconciler) isMachine() bool {
@@ -95,7 +106,7 @@ func (k *Reconciler) isWriter() bool { return k.group.Role().Mode == source.Mode
 
 // domain returns the domain that the record names.
 func (k *Reconciler) domain(ctx context.Context) (*libvirt.Domain, error) {
-	return k.libvirt.Find(ctx, k.records.now().UUID)
+	return k.virt.Find(ctx, k.records.now().UUID)
 }
 
 // Changed implements source.Tenant.

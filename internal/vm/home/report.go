@@ -156,13 +156,13 @@ func Reported(c *catalog.Catalog, g *adminv1.Group) *adminv1.Machine {
 		return nil
 	}
 	m := r.Machine
-	out := &adminv1.Machine{Name: vm.Printable(m.Name), State: vm.Printable(m.State), Host: g.GetSource(), Problem: vm.Printable(m.Problem), Hint: vm.Printable(m.Hint), Critical: m.Critical, Agent: m.Agent, Server: m.Server}
+	out := &adminv1.Machine{Name: vm.Printable(m.Name), State: vm.Printable(m.State), Host: g.GetSource(), Problem: vm.Printable(m.Problem), Hint: vm.Printable(m.Hint), Critical: m.Critical, Agent: m.Agent, Server: m.Server, Hypervisor: vm.Printable(m.Hypervisor)}
 	for _, d := range m.Disks {
 		out.Disks = append(out.Disks, &adminv1.MachineDisk{Target: vm.Printable(d.GetTarget()), Disk: vm.Printable(d.GetDisk())})
 	}
 	switch l := g.GetLink(); {
 	case g.GetWriter() != catalog.SourceWriter(g.GetSource()), g.GetState() == catalog.StateUnprotected.String():
-		return &adminv1.Machine{Name: out.Name, State: states.VMUnknown, Server: m.Server}
+		return &adminv1.Machine{Name: out.Name, State: states.VMUnknown, Server: m.Server, Hypervisor: out.Hypervisor}
 	case l != nil && !l.Connected:
 		out.State, out.Agent = states.VMUnknown, false
 	}

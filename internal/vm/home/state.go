@@ -150,8 +150,19 @@ func anyExists(p vm.StatePaths) bool {
 	return false
 }
 
+// locateState is the function of that name for the group's VM. A Proxmox VM has no such files.
+func (k *Reconciler) locateState(d *libvirt.Domain) (_ vm.StatePaths, missing []string) {
+	if d.Kind != vm.Proxmox {
+		return locateState(d, k.records.now().LastRun, k.host.Config.Libvirt.TPMDir())
+	}
+	if k.tpm.err != nil {
+		missing = []string{k.tpm.err.Error()}
+	}
+	return vm.StatePaths{}, missing
+}
+
 func (k *Reconciler) statePaths(d *libvirt.Domain) vm.StatePaths {
-	p, _ := locateState(d, k.records.now().LastRun, k.host.Config.Libvirt.TPMDir())
+	p, _ := k.locateState(d)
 	return p
 }
 
@@ -161,10 +172,10 @@ func (k *Reconciler) missingState(d *libvirt.Domain) error {
 	if k.group.MayWrite() != nil {
 		return nil
 	}
-	_, missing := locateState(d, k.records.now().LastRun, k.host.Config.Libvirt.TPMDir())
+	_, missing := k.locateState(d)
 	if len(missing) == 0 {
 		return nil
 	}
-	return trouble(d.Name, "restore the missing files, or use virsh edit to give the VM an <nvram> file and a plain emulated TPM; libvirt.tpm_dir must name libvirt's directory for TPM state",
+	return trouble(d.Name, k.hint("restore the missing files, or use virsh edit to give the VM an <nvram> file and a plain emulated TPM; libvirt.tpm_dir must name libvirt's directory for TPM state", tpmHint),
 		"the guest may not boot after a failover: %s", strings.Join(missing, "; "))
 }

@@ -31,10 +31,10 @@ func (k *Reconciler) Status() *adminv1.Machine {
 // describe makes a status of a round's domain and error. Both may be nil.
 func (k *Reconciler) describe(d *libvirt.Domain, problem error) *adminv1.Machine {
 	r := k.records.now()
-	m := &adminv1.Machine{Name: r.Name, Host: k.host.Config.Name, State: states.VMUnknown}
+	m := &adminv1.Machine{Name: r.Name, Host: k.host.Config.Name, State: states.VMUnknown, Hypervisor: string(k.virt.Kind())}
 	m.StartFailed = cannotStart(d, problem) || r.Name == "" && problem != nil
 	switch {
-	case k.movedAway(d):
+	case k.movedAway(d), k.isWriter() && !r.FailedOver && k.otherNode(problem) != "":
 		return m
 	case d != nil:
 		m.State, m.Agent, m.Disks = string(d.State), d.HasAgent(), k.disks(d.Live)
@@ -58,8 +58,9 @@ func (k *Reconciler) describe(d *libvirt.Domain, problem error) *adminv1.Machine
 		m.State = states.VMMoving
 	case errors.Is(problem, redoubt.ErrNotFound):
 		m.State, m.Critical = states.VMMissing, k.isWriter()
-		problem = trouble(r.Name, "to restore the VM, pass the output of `redoubt vm definition` to virsh define; if it was removed on purpose, run redoubt group remove "+string(k.id),
-			"libvirt on %s no longer has this VM", m.Host)
+		restore := k.hint("pass the output of `redoubt vm definition` to virsh define", "move it back to this node, or save the output of `redoubt vm definition` as /etc/pve/qemu-server/"+r.Name+".conf")
+		problem = trouble(r.Name, "to restore the VM, "+restore+"; if it was removed on purpose, run redoubt group remove "+string(k.id),
+			"%s on %s no longer has this VM", k.hint("libvirt", "Proxmox"), m.Host)
 	}
 	if problem != nil {
 		m.Problem, m.Hint = redoubt.Clip(strings.ReplaceAll(problem.Error(), "\n", "; "), 1000), redoubt.Hint(problem)

@@ -9,6 +9,7 @@ import (
 	"errors"
 
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -52,9 +53,9 @@ func (k *Reconciler) askShutdown(ctx context.Context, d *libvirt.Domain, job uin
 		k.beginShutdown(ctx, d, job)
 	}
 	if k.capture.shutdown != nil {
-		return k.libvirt.AskPowerOff(ctx, d)
+		return k.virt.AskPowerOff(ctx, d)
 	}
-	return k.libvirt.AskShutdown(ctx, d.Name)
+	return k.virt.AskShutdown(ctx, d.Name)
 }
 
 // beginShutdown sets k.capture.shutdown, unless libvirt refuses.
@@ -66,7 +67,7 @@ func (k *Reconciler) beginShutdown(ctx context.Context, d *libvirt.Domain, job u
 		defer k.due.Ring()
 		defer close(s.done)
 		defer cancel()
-		poweredOff, err := k.libvirt.PauseAtPowerOff(ctx, d.Name, func() { close(ready) })
+		poweredOff, err := k.virt.PauseAtPowerOff(ctx, d.Name, func() { close(ready) })
 		if err == nil {
 			err = k.finishShutdown(ctx, d)
 		}
@@ -100,7 +101,7 @@ func (k *Reconciler) finishShutdown(ctx context.Context, d *libvirt.Domain) erro
 		if err := k.records.change(func(r *record) { r.PoweredOff = true }); err != nil {
 			return err
 		}
-		return k.libvirt.Destroy(context.WithoutCancel(ctx), d.Name)
+		return k.virt.Destroy(context.WithoutCancel(ctx), d.Name)
 	}
 	k.group.ReadChanges(ctx)
 	return k.group.KeepTracking(ctx, destroy, func() bool {
@@ -111,7 +112,7 @@ func (k *Reconciler) finishShutdown(ctx context.Context, d *libvirt.Domain) erro
 
 // restorePowerOff lets a guest that has powered off boot again, unless the group has failed over.
 func (k *Reconciler) restorePowerOff(ctx context.Context, d *libvirt.Domain, poweredOff bool) error {
-	return k.libvirt.RestorePowerOff(ctx, d.Name, poweredOff && !k.records.now().FailedOver)
+	return k.virt.RestorePowerOff(ctx, d.Name, poweredOff && !k.records.now().FailedOver)
 }
 
 // settleShutdown ends a shutdown that has finished, or is not for this job. The caller holds turn, and
@@ -146,10 +147,16 @@ func (k *Reconciler) undoLeftoverShutdown(ctx context.Context, d *libvirt.Domain
 	return k.restorePowerOff(ctx, d, true)
 }
 
-// start starts a VM that is off. With snapshot capture it leaves the guest to resumeStarted.
+// start starts a VM that is off. With snapshot capture and libvirt it leaves the guest to resumeStarted.
 func (k *Reconciler) start(ctx context.Context, d *libvirt.Domain) error {
+	if d.Kind == vm.Proxmox { // it has no paused start, and the block may have ended during this round
+		if err := k.enforceGate(ctx); err != nil {
+			return err
+		}
+		return k.virt.Start(ctx, d.Name)
+	}
 	if !k.group.Captured() || d.Saved {
-		return k.libvirt.Start(ctx, d.Name)
+		return k.virt.Start(ctx, d.Name)
 	}
 	if err := k.records.change(func(r *record) { r.Resume, r.Stopping = true, 0 }); err != nil {
 		return err
@@ -163,8 +170,8 @@ func (k *Reconciler) resumeStarted(ctx context.Context, d *libvirt.Domain) error
 		return nil
 	}
 	crashpoint.Here("home.start.paused")
-	if state, err := k.libvirt.State(ctx, d.Name); state == libvirt.Running || err != nil {
+	if state, err := k.virt.State(ctx, d.Name); state == libvirt.Running || err != nil {
 		return err
 	}
-	return k.libvirt.Resume(ctx, d.Name)
+	return k.virt.Resume(ctx, d.Name)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -108,7 +109,13 @@ func presenceOf(d *libvirt.Domain) Presence {
 
 // storageOf returns the addresses of the images that only this VM writes to. With backing it adds
 // their backing images, one of which was on top before the latest external snapshot.
+//
+// A Proxmox VM has no clones, because its configuration is on one node. Its volumes cannot identify
+// it, because a migration may rename them.
 func storageOf(d *libvirt.Domain, backing bool) (images []string) {
+	if d.Kind == vm.Proxmox {
+		return []string{"proxmox:" + d.Name}
+	}
 	for _, disk := range d.Live.Devices.Disks {
 		if disk.ReadOnly != nil || disk.Shareable != nil {
 			continue

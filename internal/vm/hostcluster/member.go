@@ -38,7 +38,7 @@ type Groups interface {
 	GiveUp(context.Context, Entry) (deleted bool, err error)
 }
 
-// Hypervisor is what a Member needs of a libvirt.Conn.
+// Hypervisor is what a Member needs of a hypervisor.Hypervisor.
 type Hypervisor interface {
 	Runs(context.Context) (map[uuid.UUID]int32, error)
 	Find(context.Context, uuid.UUID) (*libvirt.Domain, error)
@@ -57,6 +57,13 @@ type Member struct {
 	Gate   func(context.Context, map[string]string) error
 	Logger *slog.Logger
 
+	// The following are nil with libvirt.
+	FindHosts func() ([]string, error) // replaces Hosts, and is called in each round
+	// Enforce is called in each round for the VMs that have failed over, and with atHome for the other
+	// VMs on this host.
+	Enforce func(ctx context.Context, uuid string, atHome bool) error
+
+	found   atomic.Pointer[[]string] // by FindHosts
 	known   atomic.Pointer[listing]
 	gated   map[string]string   // what Gate was last given
 	claimed map[claim]time.Time // when the site first listed each open claim of this host
@@ -66,7 +73,12 @@ type Member struct {
 // Run takes part in the cluster until ctx is done. On a host without a cluster it only undoes what
 // an earlier configuration has left.
 func (m *Member) Run(ctx context.Context) {
-	if len(m.Hosts) == 0 {
+	for m.findHosts() != nil { // the groups report a hypervisor that does not answer
+		if uptime.Sleep(ctx, pollEvery) != nil {
+			return
+		}
+	}
+	if len(m.hosts()) == 0 {
 		if err := m.Gate(ctx, nil); err != nil {
 			m.Logger.Error("cannot allow the VMs of this host's former cluster to start", "err", err)
 		}
@@ -79,15 +91,28 @@ func (m *Member) Run(ctx context.Context) {
 		switch {
 		case len(errs) == 0:
 			fine = time.Now()
-			if m.trouble.Store(nil); len(m.Hosts) == 0 {
+			if m.trouble.Store(nil); len(m.hosts()) == 0 {
 				return
 			}
-		case time.Since(fine) >= troubleGrace && len(m.Hosts) > 0:
+		case time.Since(fine) >= troubleGrace && len(m.hosts()) > 0:
 			if m.trouble.Swap(&errs) == nil {
 				m.Logger.Warn("protection may not follow VMs between the hosts of the cluster", "err", errors.Join(errs...), "hint", redoubt.Hint(errs[0]))
 			}
 		}
 	}
+}
+
+func (m *Member) hosts() []string { return *cmp.Or(m.found.Load(), &m.Hosts) }
+
+func (m *Member) findHosts() error {
+	if m.FindHosts == nil {
+		return nil
+	}
+	hosts, err := m.FindHosts()
+	if err == nil {
+		m.found.Store(&hosts)
+	}
+	return err
 }
 
 // Trouble returns why protection may not follow some VMs. It is safe for concurrent use.
@@ -115,8 +140,8 @@ func (m *Member) Owner(vm string) (host string, group redoubt.GroupID) {
 
 // inCluster reports whether a host of this host's cluster protects the VM of e.
 func (m *Member) inCluster(e Entry) bool {
-	own := e.Owner == m.Name && len(m.Hosts) > 0
-	return !e.Unprotected && (own || slices.Contains(m.Hosts, e.Owner))
+	own := e.Owner == m.Name && len(m.hosts()) > 0
+	return !e.Unprotected && (own || slices.Contains(m.hosts(), e.Owner))
 }
 
 func (m *Member) listed() *listing { return cmp.Or(m.known.Load(), &listing{}) }
@@ -127,6 +152,9 @@ func (m *Member) round(ctx context.Context) (errs []error) {
 			errs = append(errs, &redoubt.Error{Op: op, Object: string(id), Err: err, Hint: redoubt.Hint(err)})
 		}
 	}
+	if note("list the hosts of this host's cluster", "", m.findHosts()); errs != nil {
+		return errs
+	}
 	if note("ask the secondary site for the VMs of this host's cluster", "", m.fetch(ctx)); errs != nil {
 		return errs
 	}
@@ -135,6 +163,7 @@ func (m *Member) round(ctx context.Context) (errs []error) {
 	if err != nil {
 		return append(errs, err)
 	}
+	note("keep failed-over VMs from starting", "", m.enforce(ctx, runs))
 	local := map[redoubt.GroupID]Captured{}
 	for _, c := range m.Groups.Captured() {
 		local[c.Group] = c
@@ -147,7 +176,7 @@ func (m *Member) round(ctx context.Context) (errs []error) {
 		switch {
 		case e.Owner != m.Name:
 			note("delete this host's journal of group", e.Group, m.giveUp(ctx, e, here && c.VM == e.VM))
-			if slices.Contains(m.Hosts, e.Owner) {
+			if slices.Contains(m.hosts(), e.Owner) {
 				note("follow the VM of group", e.Group, m.watch(ctx, e, runs[e.VM], local, claimed))
 			}
 		case here && c.GroupUUID == e.GroupUUID:
@@ -157,7 +186,7 @@ func (m *Member) round(ctx context.Context) (errs []error) {
 		}
 	}
 	for _, c := range unlisted {
-		if len(m.Hosts) > 0 && c.GroupUUID != "" {
+		if len(m.hosts()) > 0 && c.GroupUUID != "" {
 			note("report the VM of group", c.Group, m.report(ctx, c, Entry{}))
 		}
 	}
@@ -196,13 +225,31 @@ func (m *Member) updateGate(ctx context.Context) error {
 	return err
 }
 
+// enforce calls Enforce. A fence that all hosts share can be set late by one of them, or undone by
+// hand, and a VM can arrive on this host without it.
+func (m *Member) enforce(ctx context.Context, runs map[uuid.UUID]int32) (err error) {
+	if m.Enforce == nil {
+		return nil
+	}
+	away := map[uuid.UUID]bool{}
+	for _, e := range m.listed().Entries {
+		away[e.VM] = away[e.VM] || !e.Unprotected && (e.FailedOver || e.FailingOver)
+	}
+	for id, isAway := range away {
+		if isAway || runs[id] != 0 {
+			err = errors.Join(err, m.Enforce(ctx, id.String(), !isAway))
+		}
+	}
+	return err
+}
+
 // report brings the site's entry for a group of this host up to date, and answers its claims.
 func (m *Member) report(ctx context.Context, c Captured, e Entry) error {
 	d, err := find(ctx, m.Hypervisor, c.VM)
 	if err != nil {
 		return err
 	}
-	r := Report{Captured: c, Hosts: m.Hosts, Presence: presenceOf(d), Storage: e.Storage, Clones: e.Clones}
+	r := Report{Captured: c, Hosts: m.hosts(), Presence: presenceOf(d), Storage: e.Storage, Clones: e.Clones}
 	if d != nil && !d.Migrated { // the definition that a migration leaves behind may be out of date
 		r.Storage = storageOf(d, false)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -190,6 +192,17 @@ func TestGroupFollows(t *testing.T) {
 			c.Fatalf("b continues from %s", got)
 		}
 	})
+	inCluster(t, "a Proxmox VM to a new node, and to other volumes", func(c *bed) {
+		nodes := []string{"a"}
+		c.a.FindHosts = func() ([]string, error) { return nodes, nil }
+		c.a.vm.Kind = vm.Proxmox
+		c.want("a", promptly, c.a, c.b)
+		c.b.start("/renamed")
+		c.a.vm, c.b.vm.Kind = nil, vm.Proxmox
+		c.want("a", time.Minute, c.a, c.b)
+		nodes = []string{"a", "b"}
+		c.want("b", promptly, c.a, c.b)
+	})
 	inCluster(t, "a crash", func(c *bed) {
 		c.b.start("/web")
 		c.want("a", claimTimeout, c.b)
@@ -273,6 +286,34 @@ func TestGroupDoesNotFollow(t *testing.T) {
 		c.b.start("/web")
 		c.want("a", time.Minute, c.a, c.b)
 	})
+}
+
+func TestFenceIsLiftedOnlyForAVMAtHome(t *testing.T) {
+	own := Entry{Report: Report{Captured: web}, Owner: "a"}
+	failing, failed, ended := own, own, own
+	failing.FailingOver, failed.FailedOver, ended.FailedOver, ended.Unprotected = true, true, true, true
+	for name, c := range map[string]struct {
+		entries []Entry
+		run     int32
+		want    string
+	}{
+		"at home":                  {[]Entry{own}, -1, "[true]"},
+		"on another host":          {[]Entry{own}, 0, "[]"},
+		"failing over":             {[]Entry{failing}, 1, "[false]"},
+		"failed over":              {[]Entry{failed}, 0, "[false]"},
+		"no longer protected":      {[]Entry{ended}, -1, "[true]"},
+		"failed over in one group": {[]Entry{failed, ended}, -1, "[false]"},
+	} {
+		var got []bool
+		m := &Member{Name: "a", Enforce: func(_ context.Context, _ string, atHome bool) error {
+			got = append(got, atHome)
+			return nil
+		}}
+		m.known.Store(&listing{Entries: c.entries})
+		if err := m.enforce(t.Context(), map[uuid.UUID]int32{web.VM: c.run}); err != nil || fmt.Sprint(got) != c.want {
+			t.Errorf("%s: got %v, %v", name, got, err)
+		}
+	}
 }
 
 func TestFailoverEndsTheVMOnOtherHosts(t *testing.T) {

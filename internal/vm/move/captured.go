@@ -15,6 +15,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
@@ -83,7 +84,12 @@ func runCaptured(ctx context.Context, pl *planner, d *libvirt.Domain, way direct
 	case len(c.options.Overwrite) > 0:
 		return true, c.addForReverse(ctx)
 	case way == release && c.own == nil:
-		return false, nil
+		if d.Kind != vm.Proxmox {
+			return false, nil
+		}
+		effect.Note(ctx, false)
+		c.report.Say("VM %s is not protected", c.name)
+		return true, nil
 	}
 	if mode, err := c.chooseMode(); err != nil || mode != config.CaptureSnapshot {
 		return false, err
@@ -105,12 +111,17 @@ func (c *capturer) chooseMode() (string, error) {
 	} else if served != "" || err != nil || c.Plan != nil {
 		present = config.CaptureContinuous
 	}
-	asked := cmp.Or(o.Capture, o.Settings[config.KeyCaptureMode])
-	mode := cmp.Or(asked, present, c.groups.Policy[config.KeyCaptureMode].GetValue(), config.CaptureContinuous)
+	asked, usual := cmp.Or(o.Capture, o.Settings[config.KeyCaptureMode]), c.groups.Policy[config.KeyCaptureMode].GetValue()
+	if c.domain.Kind == vm.Proxmox {
+		usual = config.CaptureSnapshot
+	}
+	mode := cmp.Or(asked, present, usual, config.CaptureContinuous)
 	if err := config.CheckSettings(o.captureSettings(mode)); err != nil {
 		return "", err
 	}
 	switch {
+	case c.domain.Kind == vm.Proxmox && mode != config.CaptureSnapshot:
+		return "", c.refuse(protect, redoubt.ErrInvalid, "use --capture snapshot, which is the default on Proxmox", "a Proxmox VM cannot have %s capture", mode)
 	case present != "" && mode != present:
 		return "", c.refuse(protect, redoubt.ErrState, "to change the mode, run redoubt vm release "+shell.Word(c.name)+" and protect the VM again, which copies its disks again", "the VM is already protected with %s capture", present)
 	case mode == config.CaptureContinuous && o.Interval != "":
@@ -130,7 +141,7 @@ func (o Options) captureSettings(mode string) map[string]string {
 func (c *capturer) protect(ctx context.Context) (err error) {
 	o, d, own, waiting := c.options, c.domain, c.own, c.waiting
 	present := cmp.Or(own.GetName(), waiting.GetName())
-	p := &plan{Direction: protect, Group: cmp.Or(o.Group, present, plainName(c.name)), NewGroup: present == "", AnyName: o.Group == ""}
+	p := &plan{Direction: protect, Group: cmp.Or(o.Group, present, c.stem), NewGroup: present == "", AnyName: o.Group == ""}
 	if present != "" && p.Group != present {
 		return c.refuse(protect, redoubt.ErrState, "omit --group, or first end the VM's protection with redoubt vm release", "the VM is already in group %s", present)
 	}
@@ -197,7 +208,7 @@ func (c *capturer) disks(ctx context.Context, exclude []string) (disks []*adminv
 	if err != nil {
 		return nil, err
 	}
-	machine := snapshot.New(snapshot.Options{Libvirt: c.virt, UUID: id})
+	machine := snapshot.For(c.hypervisor, snapshot.Options{UUID: id})
 	if err := machine.CheckSupported(ctx); err != nil {
 		return nil, err
 	}
@@ -214,7 +225,7 @@ func (c *capturer) disks(ctx context.Context, exclude []string) (disks []*adminv
 			return nil, err
 		}
 		if c.options.DryRun {
-			if err := cmp.Or(storage.NewHost(c.virt, "").CheckFailover(ctx, k)); err != nil {
+			if err := cmp.Or(storage.NewHost(c.hypervisor, "").CheckFailover(ctx, k)); err != nil {
 				c.report.Warn(errtext.WithHint(err))
 			}
 		}
@@ -282,7 +293,7 @@ func (c *capturer) addForReverse(ctx context.Context) error {
 	}
 	for _, target := range c.options.Overwrite {
 		if !slices.Contains(others, target) {
-			return c.refuse(protect, redoubt.ErrState, "attach an empty image with virsh attach-disk --config", "the VM has no writable disk %s", target)
+			return c.refuse(protect, redoubt.ErrState, hintFor(c.domain, "attach an empty image with virsh attach-disk --config", "attach an empty disk with qm set --skiplock 1"), "the VM has no writable disk %s", target)
 		}
 	}
 	disks, err := c.disks(ctx, slices.DeleteFunc(others, chosen))

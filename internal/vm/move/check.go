@@ -110,12 +110,19 @@ func checkCopyOnRead(d *libvirt.Domain, p *plan) error {
 	return nil
 }
 
+func listDisksHint(d *libvirt.Domain) string {
+	return "run " + hintFor(d, "virsh domblklist ", "qm config ") + shell.Word(d.Name) + " to see the VM's disks"
+}
+
 func noDisk(d *libvirt.Domain) error {
-	return refusal("run virsh domblklist "+shell.Word(d.Name)+" to see the VM's disks; read-only and excluded disks are not protected", "VM %s has no disk to protect", d.Name)
+	return refusal(listDisksHint(d)+"; read-only and excluded disks are not protected", "VM %s has no disk to protect", d.Name)
 }
 
 // checkVersions refuses a host that is too old for protection. A release is always attempted.
 func (h *Host) checkVersions(ctx context.Context, d *libvirt.Domain, p *plan) error {
+	if pve := h.proxmox(); pve != nil {
+		return checkProxmox(ctx, pve, d)
+	}
 	v, err := h.virt.Versions(ctx)
 	if err != nil {
 		return err

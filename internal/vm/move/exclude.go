@@ -8,7 +8,6 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
@@ -33,7 +32,7 @@ func (pl *planner) exclude(d *libvirt.Domain) error {
 	for _, target := range targets {
 		switch s := cmp.Or(libvirt.DiskAt(d.Live, target).Source, libvirt.DiskAt(d.Config, target).Source); {
 		case s == nil:
-			return &redoubt.Error{Op: "exclude disk", Object: target, Err: redoubt.ErrNotFound, Hint: "run virsh domblklist " + shell.Word(pl.name) + " to see the VM's disks"}
+			return &redoubt.Error{Op: "exclude disk", Object: target, Err: redoubt.ErrNotFound, Hint: listDisksHint(d)}
 		case pl.servedBy(s) != "":
 			return refusal("release the VM with redoubt vm release, then protect it again without that disk", "disk %s is already protected", target)
 		}

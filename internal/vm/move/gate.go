@@ -8,12 +8,14 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
+	"github.com/redoubt-dr/redoubt/internal/vm/hypervisor"
 )
 
 // gateSuffix ends the name of a Gate's file, UUID.OWNER.start, which lies beside the records of
@@ -23,11 +25,18 @@ const gateSuffix = ".start"
 // Gate has the libvirt hook refuse to start domains, by their UUIDs, even while the daemon is down.
 // A domain may start unless one of the owners blocks it. Each change is durable, and repeating one
 // writes nothing. Only calls for the same owner and domain must not overlap.
-type Gate struct{ host *Host }
+//
+// Proxmox has no such hook. There a block takes effect when Enforce fences the VM: see fence.go.
+type Gate struct {
+	host   *Host
+	fencer fencer   // nil with libvirt
+	turns  sync.Map // a *sync.Mutex for each UUID, held while its fence is changed
+}
 
 // NewGate returns the Gate of a daemon.
-func NewGate(cfg *config.Config, log *slog.Logger) *Gate {
-	return &Gate{daemonHost(cfg, logReporter{log})}
+func NewGate(cfg *config.Config, h hypervisor.Hypervisor, log *slog.Logger) *Gate {
+	f, _ := h.(fencer)
+	return &Gate{host: daemonHost(cfg, h, logReporter{log}), fencer: f}
 }
 
 // Block refuses the domain's start, with a reason that is not empty.
@@ -44,7 +53,7 @@ func (g *Gate) Outdated(d *libvirtxml.Domain) string {
 	return staleAfterRelease(g.host.records, d, record.hasOriginal)
 }
 
-// Replace sets all of an owner's reasons, by UUID, and updates the hook. An empty reason is Allow,
+// Replace sets all of an owner's reasons, by UUID, and enforces them. An empty reason is Allow,
 // and the owner's other domains are forgotten.
 func (g *Gate) Replace(ctx context.Context, owner string, reasons map[string]string) (err error) {
 	concerned := len(reasons) > 0
@@ -57,14 +66,25 @@ func (g *Gate) Replace(ctx context.Context, owner string, reasons map[string]str
 	for uuid, why := range reasons {
 		err = errors.Join(err, g.write(owner, uuid, why))
 	}
-	if !concerned {
+	switch {
+	case g.fencer != nil:
+		return errors.Join(err, g.enforceAll(ctx))
+	case !concerned:
 		return nil
 	}
-	return errors.Join(err, g.UpdateHook(ctx))
+	return errors.Join(err, g.updateHook(ctx))
 }
 
-// UpdateHook installs the hook if a domain needs it, and deletes it otherwise.
-func (g *Gate) UpdateHook(ctx context.Context) error {
+// Enforce has the hypervisor act on the domain's blocks.
+func (g *Gate) Enforce(ctx context.Context, uuid string) error {
+	if g.fencer != nil {
+		return g.Fence(ctx, uuid, false)
+	}
+	return g.updateHook(ctx)
+}
+
+// updateHook installs the hook if a domain needs it, and deletes it otherwise.
+func (g *Gate) updateHook(ctx context.Context) error {
 	if _, err := os.Stat(g.host.records); os.IsNotExist(err) {
 		return nil
 	}

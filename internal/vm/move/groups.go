@@ -62,7 +62,7 @@ func (v *lockedVM) underFreeName(p *plan, create func() error) error {
 	taken := err
 	mayRename := p.NewGroup && p.AnyName
 	for n := 2; mayRename && errors.Is(err, redoubt.ErrExists) && n <= maxNames; n++ {
-		p.Group = fmt.Sprintf("%s-%d", plainName(v.name), n)
+		p.Group = fmt.Sprintf("%s-%d", v.stem, n)
 		err = create()
 	}
 	if errors.Is(err, redoubt.ErrExists) && !p.AnyName {

@@ -24,6 +24,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
+	"github.com/redoubt-dr/redoubt/internal/vm/hypervisor"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -42,7 +43,8 @@ type Reporter interface {
 // Host is the hypervisor host that this process runs on. It is for one goroutine.
 type Host struct {
 	daemon          *admin.Client
-	virt            *libvirt.Conn
+	hypervisor      hypervisor.Hypervisor
+	virt            *libvirt.Conn // for moving disks
 	report          Reporter
 	records, runDir string
 	program         func() (string, error) // finds the program redoubt, for libvirt's hook
@@ -56,8 +58,12 @@ func Open(ctx context.Context, daemon *admin.Client, report Reporter) (*Host, er
 	if err != nil {
 		return nil, err
 	}
+	kind, socket := "libvirt", c.Node["libvirt.socket"].GetValue()
+	if setting, ok := c.Node["hypervisor"]; ok { // an older daemon knows only libvirt
+		kind = setting.GetValue()
+	}
 	h := &Host{
-		daemon: daemon, virt: libvirt.New(c.Node["libvirt.socket"].GetValue()), report: report, program: os.Executable,
+		daemon: daemon, hypervisor: hypervisor.Open(kind, socket), virt: libvirt.New(socket), report: report, program: os.Executable,
 		records: filepath.Join(c.Node["data_dir"].GetValue(), "moves"), runDir: filepath.Clean(c.Node["run_dir"].GetValue()),
 	}
 	for _, g := range c.Groups {

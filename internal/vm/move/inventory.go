@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/internal/vm/proxmox"
 )
 
 // ListLimit bounds Inventory. Machines that were not examined in time are listed without the
@@ -25,9 +26,9 @@ const ListLimit = 8 * time.Second
 func (r *Remote) Inventory(ctx context.Context) *adminv1.HostInventory {
 	ctx, cancel := context.WithTimeout(ctx, ListLimit)
 	defer cancel()
-	out := &adminv1.HostInventory{Host: r.cfg.Name, State: states.InventoryListed, ProtectAllowed: r.cfg.Libvirt.AllowRemoteProtect, SnapshotCapture: true}
-	h := daemonHost(r.cfg, &attempt{})
-	if !h.virt.Present() && r.cfg.Libvirt.Socket == "" {
+	out := &adminv1.HostInventory{Host: r.cfg.Name, State: states.InventoryListed, ProtectAllowed: r.cfg.Libvirt.AllowRemoteProtect, SnapshotCapture: true, Hypervisor: string(r.virt.Kind())}
+	h := daemonHost(r.cfg, r.virt, &attempt{})
+	if !r.virt.Present() && r.cfg.Libvirt.Socket == "" {
 		out.State = states.InventoryNoLibvirt
 		return out
 	}
@@ -35,9 +36,12 @@ func (r *Remote) Inventory(ctx context.Context) *adminv1.HostInventory {
 	r.mu.Lock()
 	running, latest := r.running, maps.Clone(r.latest)
 	r.mu.Unlock()
-	all, err := h.virt.InspectAll(ctx)
+	all, err := r.virt.InspectAll(ctx)
 	var versions libvirt.Versions
-	if err == nil {
+	var guests []proxmox.Guest
+	if p := h.proxmox(); err == nil && p != nil {
+		guests, err = p.Guests()
+	} else if err == nil {
 		versions, err = h.virt.Versions(ctx)
 	}
 	var groups *adminv1.GetConfigResponse
@@ -56,6 +60,9 @@ func (r *Remote) Inventory(ctx context.Context) *adminv1.HostInventory {
 	}
 	for _, d := range all {
 		one := h.examine(ctx, d, versions, groups)
+		if i := slices.IndexFunc(guests, func(g proxmox.Guest) bool { return g.ID == d.Name }); i >= 0 {
+			one.Pool, one.Tags = guests[i].Pool, guests[i].Tags
+		}
 		moving := running
 		if !moving.moves(d.Name) {
 			moving = r.current()
@@ -99,7 +106,7 @@ func addResult(out *adminv1.InventoryMachine, a *attempt) {
 // examine describes a machine by what libvirt and its record say.
 func (h *Host) examine(ctx context.Context, d *libvirt.Domain, versions libvirt.Versions, groups *adminv1.GetConfigResponse) *adminv1.InventoryMachine {
 	described := h.describe(ctx, d, groups)
-	out := &adminv1.InventoryMachine{Name: d.Name, State: described.State, Group: described.Group}
+	out := &adminv1.InventoryMachine{Name: d.Name, Title: described.Title, State: described.State, Group: described.Group}
 	if out.Group != "" {
 		out.Capture = cmp.Or(described.Capture, config.CaptureContinuous)
 	}
@@ -126,12 +133,16 @@ func (h *Host) examine(ctx context.Context, d *libvirt.Domain, versions libvirt.
 	protectable := func(k *adminv1.InventoryDisk) bool {
 		return libvirt.CheckProtectable(libvirt.DiskAt(d.Live, k.Target)) == nil
 	}
-	if err := versions.Check(); err != nil {
-		obstacle = tooOld(err)
+	out.SnapshotPossible = out.Group == "" && !d.Migrated && slices.ContainsFunc(missing, protectable)
+	if p := h.proxmox(); p != nil {
+		obstacle = cmp.Or(obstacle, findProxmoxObstacle(ctx, p, d, missing))
+		out.SnapshotPossible = out.SnapshotPossible && obstacle == nil
 	} else {
-		out.SnapshotPossible = out.Group == "" && !d.Migrated && slices.ContainsFunc(missing, protectable)
+		if err := versions.Check(); err != nil {
+			obstacle, out.SnapshotPossible = tooOld(err), false
+		}
+		obstacle = cmp.Or(obstacle, h.findObstacle(ctx, d, missing))
 	}
-	obstacle = cmp.Or(obstacle, h.findObstacle(ctx, d, missing))
 	switch {
 	case out.Group != "":
 		out.Protection = states.MachinePartial

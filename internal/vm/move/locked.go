@@ -18,6 +18,7 @@ type lockedVM struct {
 	*Host
 	record
 	name string
+	stem string // of the names that a new group may get
 	path string // of the record
 }
 
@@ -27,7 +28,7 @@ func (h *Host) with(ctx context.Context, name string, do func(*lockedVM, *libvir
 	if err != nil {
 		return err
 	}
-	v := &lockedVM{Host: h, name: name, path: h.recordPath(d)}
+	v := &lockedVM{Host: h, name: name, stem: groupStem(d), path: h.recordPath(d)}
 	if err := vfs.MakeDir(vfs.OS, h.records, 1); err != nil {
 		return err
 	}
@@ -52,11 +53,11 @@ func (h *Host) with(ctx context.Context, name string, do func(*lockedVM, *libvir
 }
 
 func (h *Host) find(ctx context.Context, name string) (*libvirt.Domain, error) {
-	d, err := h.virt.Inspect(ctx, name)
+	d, err := h.hypervisor.Inspect(ctx, name)
 	if err != nil && name == h.serverGroup {
 		err = &redoubt.Error{Op: "find VM", Object: name, Err: redoubt.NewRemoteError("that is this server, and not one of its VMs", redoubt.ErrNotFound), Hint: "use redoubt server protect or redoubt server release"}
 	} else if errors.Is(err, redoubt.ErrNotFound) {
-		err = &redoubt.Error{Op: "find VM", Object: name, Err: redoubt.ErrNotFound, Hint: "run redoubt vm list to see this host's VMs"}
+		err = h.notFound(name)
 	}
 	return d, err
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
+	"github.com/redoubt-dr/redoubt/internal/vm/hypervisor"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -46,6 +47,7 @@ var errSuspended = errors.New("redoubtd is shutting down")
 // It is safe for concurrent use.
 type Remote struct {
 	cfg     *config.Config
+	virt    hypervisor.Hypervisor
 	log     *slog.Logger
 	ctx     context.Context
 	suspend context.CancelCauseFunc
@@ -56,8 +58,8 @@ type Remote struct {
 }
 
 // NewRemote returns the Remote of a daemon with the role source. It starts nothing.
-func NewRemote(cfg *config.Config, log *slog.Logger) *Remote {
-	r := &Remote{cfg: cfg, log: log, latest: map[string]*attempt{}}
+func NewRemote(cfg *config.Config, h hypervisor.Hypervisor, log *slog.Logger) *Remote {
+	r := &Remote{cfg: cfg, virt: h, log: log, latest: map[string]*attempt{}}
 	r.ctx, r.suspend = context.WithCancelCause(context.Background())
 	return r
 }
@@ -65,13 +67,13 @@ func NewRemote(cfg *config.Config, log *slog.Logger) *Remote {
 func recordsOf(cfg *config.Config) string { return filepath.Join(cfg.DataDir, "moves") }
 
 // daemonHost returns a Host for use inside the daemon. It cannot call the daemon.
-func daemonHost(cfg *config.Config, report Reporter) *Host {
-	return &Host{virt: libvirt.New(cfg.Libvirt.Socket), report: report, records: recordsOf(cfg), runDir: filepath.Clean(cfg.RunDir), program: installedClient}
+func daemonHost(cfg *config.Config, h hypervisor.Hypervisor, report Reporter) *Host {
+	return &Host{hypervisor: h, virt: libvirt.New(cfg.Libvirt.Socket), report: report, records: recordsOf(cfg), runDir: filepath.Clean(cfg.RunDir), program: installedClient}
 }
 
 // withHost runs do with a Host that can call the daemon.
 func (r *Remote) withHost(report Reporter, do func(*Host) error) (err error) {
-	h := daemonHost(r.cfg, report)
+	h := daemonHost(r.cfg, r.virt, report)
 	if h.daemon, err = admin.Dial("unix:"+r.cfg.AdminSocket(), nil); err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 // Machine is a domain of this host. Its JSON is what `redoubt vm` prints.
 type Machine struct {
 	Name      string   `json:"name"`
+	Title     string   `json:"title,omitempty"` // of a Proxmox VM, whose Name is its VMID
 	State     string   `json:"state"`
 	Group     string   `json:"group"`             // empty: none
 	Capture   string   `json:"capture,omitempty"` // "snapshot" if the machine keeps its own disks
@@ -40,7 +41,7 @@ type Disk struct {
 
 // Machines returns the host's machines, by name.
 func (h *Host) Machines(ctx context.Context) (out []Machine, _ error) {
-	all, err := h.virt.InspectAll(ctx)
+	all, err := h.hypervisor.InspectAll(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +56,7 @@ func (h *Host) Machines(ctx context.Context) (out []Machine, _ error) {
 }
 
 func (h *Host) describe(ctx context.Context, d *libvirt.Domain, c *adminv1.GetConfigResponse) Machine {
-	out := Machine{Name: d.Name, State: string(d.State), Disks: []Disk{}, Originals: []string{}}
+	out := Machine{Name: d.Name, Title: title(d), State: string(d.State), Disks: []Disk{}, Originals: []string{}}
 	r, err := readRecord(h.recordPath(d))
 	if err != nil {
 		out.Problem = err.Error()
