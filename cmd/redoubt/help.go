@@ -21,7 +21,7 @@ Set up    demo       try Redoubt on this computer; --console uses a browser
           host       install Redoubt on other computers, and manage them
 Protect   protect    replicate disks of this host
           disk       attach, add, grow and remove protected disks
-          vm         protect libvirt virtual machines
+          vm         protect libvirt and Proxmox virtual machines
           server     protect this whole Linux server
 Monitor   status     show what is protected, and its health
           console    open the web console

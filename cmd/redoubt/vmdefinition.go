@@ -16,7 +16,7 @@ import (
 func vmDefinitionCommand(a *app) *cobra.Command {
 	var all bool
 	c := &cobra.Command{
-		Use: "definition GROUP|IMAGE", Short: "verify and print the domain XML that is replicated with a VM's disks", Args: args("GROUP|IMAGE"),
+		Use: "definition GROUP|IMAGE", Short: "verify and print the domain XML or Proxmox configuration that is replicated with a VM's disks", Args: args("GROUP|IMAGE"),
 		Long: `GROUP is a group on this host. IMAGE is a file exported from the extra disk in which Redoubt stores
 the VM's definition (the disk named "` + vm.DefinitionDisk + `"). The path of IMAGE must contain a slash.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
@@ -29,7 +29,7 @@ the VM's definition (the disk named "` + vm.DefinitionDisk + `"). The path of IM
 			case all:
 				return d.Dump(a.out)
 			}
-			_, err = io.WriteString(a.content(), d.XML)
+			_, err = io.WriteString(a.content(), d.Text())
 			return err
 		}),
 	}

@@ -39,6 +39,12 @@ run on the node itself, through redoubtd's local socket.
   ready.limit   how long the boot may take (default 5m)
   test.subnet   the runner's address in a test failover's network, such as 10.0.0.1/24, or none
 
+On Proxmox runners:
+
+  vmid          the copy's VMID in a failover (default: the same as at home if it is free)
+  test.vmid     the first VMID to try for a test (default 9000)
+  vlan.OLD      replaces a VLAN tag, or sets that of a server's card: a tag or none
+
 Address rules give a copy other static IP addresses than it has at home. A rule that would give
 two machines the same address is refused.
 

@@ -24,8 +24,15 @@ func vmProtectCommand(a *app) *cobra.Command {
 	var g groupFlags
 	var noWait bool
 	var host string
+	var many move.Selection
 	c := &cobra.Command{
-		Use: "protect NAME", Short: "protect a VM of this host, even while it runs", Args: args("NAME"),
+		Use: "protect NAME", Short: "protect a VM of this host, even while it runs",
+		Args: func(c *cobra.Command, given []string) error {
+			if c.Flags().Changed("pool") || c.Flags().Changed("tag") {
+				return args()(c, given)
+			}
+			return args("NAME")(c, given)
+		},
 		Long: `Moves the disks of a libvirt domain to protected images, updates its definition, and waits for
 the first recovery point. Run it again after adding a disk to the VM.
 
@@ -34,6 +41,9 @@ the VM is protected. --dry-run lists them.
 
 With --capture snapshot, nothing is moved and those tools keep working. The VM keeps its definition
 and disks, and gets one recovery point per --interval. Run the command again to change the interval.
+
+On Proxmox, NAME is the VMID, and capture is always by snapshots. --pool or --tag replaces NAME, and
+protects the matching VMs that are on this node now. Run the command on each node.
 
 ` + aboutMoves + `
 
@@ -46,18 +56,18 @@ moves the disks, and continues after Ctrl-C or a restart. The command does not w
 			if f.Settings, err = assignments(c, g.settings); err != nil {
 				return err
 			}
-			if host != "" {
+			if len(args) == 0 && host != "" {
+				return a.protectManyRemotely(c, host, many, f)
+			} else if len(args) == 0 {
+				return a.protectMany(c, many, f, noWait)
+			} else if host != "" {
 				return a.moveRemotely(c, host, args[0], f, noWait)
 			}
 			return a.moveMachine(c, args[0], f, func(h *move.Host, ctx context.Context, name string, o move.Options) error {
 				if err := h.Protect(ctx, name, o); err != nil || noWait || o.DryRun || len(o.Overwrite) > 0 {
 					return err
 				}
-				if err := h.AwaitPoint(ctx, name); err != nil {
-					return &redoubt.Error{Op: "wait for the first recovery point of", Object: name, Err: err,
-						Hint: "the VM is protected, and the first copy continues by itself; to see its progress, run redoubt vm status " + shell.Word(name)}
-				}
-				return nil
+				return awaitPoint(ctx, h, name)
 			})
 		}),
 	}
@@ -76,7 +86,20 @@ moves the disks, and continues after Ctrl-C or a restart. The command does not w
 	for _, other := range []string{"cancel", "capture", "exclude", "group", "host", "interval", "label", "limit", "set", "to", "volume-group"} {
 		c.MarkFlagsMutuallyExclusive("overwrite", other)
 	}
+	c.Flags().StringVar(&many.Pool, "pool", "", "on Proxmox, protect the VMs of this `POOL`")
+	c.Flags().StringVar(&many.Tag, "tag", "", "on Proxmox, protect the VMs with this `TAG`")
+	for _, other := range []string{"accept-disks", "cancel", "delete-originals", "exclude", "forget-originals", "group", "limit", "overwrite", "to", "volume-group"} {
+		c.MarkFlagsMutuallyExclusive("pool", "tag", other)
+	}
 	return c
+}
+
+func awaitPoint(ctx context.Context, h *move.Host, name string) error {
+	if err := h.AwaitPoint(ctx, name); err != nil {
+		return &redoubt.Error{Op: "wait for the first recovery point of", Object: name, Err: err,
+			Hint: "the VM is protected, and the first copy continues by itself; to see its progress, run redoubt vm status " + shell.Word(name)}
+	}
+	return nil
 }
 
 func vmReleaseCommand(a *app) *cobra.Command {

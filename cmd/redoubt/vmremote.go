@@ -43,7 +43,7 @@ func printInventory(w io.Writer, r *adminv1.ListMachinesResponse) {
 			if m.TotalBytes > 0 {
 				protection += " " + percent(m.DoneBytes, m.TotalBytes)
 			}
-			t.row(h.Host, m.Name, m.State, protection, m.Group)
+			t.row(h.Host, titled(m.Name, m.Title), m.State, protection, m.Group)
 			note(h.Host+"/"+oneLine(m.Name), m.Problem, m.Hint)
 			if m.Problem != "" && m.SnapshotPossible {
 				notes = append(notes, "  hint: --capture snapshot may protect the VM as it is")
@@ -77,6 +77,10 @@ func checkedProtect(daemon *admin.Client, ctx context.Context, q *adminv1.Protec
 	return daemon.ProtectMachine(ctx, q)
 }
 
+func (f moveFlags) request(host, name string) *adminv1.ProtectMachineRequest {
+	return &adminv1.ProtectMachineRequest{Host: host, Name: name, Group: f.Group, Exclude: f.Exclude, Labels: f.Labels, DryRun: f.DryRun, Cancel: f.cancel, Capture: f.Capture, Interval: f.Interval}
+}
+
 // moveRemotely has the daemon of a host protect or release one of its VMs, as the command's name says.
 func (a *app) moveRemotely(c *cobra.Command, host, name string, f moveFlags, noWait bool) error {
 	err := refuseWithHost(c, "to", "volume-group", "limit", "set", "format", "accept-disks", "delete-originals", "forget-originals")
@@ -88,8 +92,7 @@ func (a *app) moveRemotely(c *cobra.Command, host, name string, f moveFlags, noW
 	if releases {
 		r, err = ask(ctx, a, (*admin.Client).ReleaseMachine, &adminv1.ReleaseMachineRequest{Host: host, Name: name, DryRun: f.DryRun, Cancel: f.cancel})
 	} else {
-		r, err = ask(ctx, a, checkedProtect, &adminv1.ProtectMachineRequest{
-			Host: host, Name: name, Group: f.Group, Exclude: f.Exclude, Labels: f.Labels, DryRun: f.DryRun, Cancel: f.cancel, Capture: f.Capture, Interval: f.Interval})
+		r, err = ask(ctx, a, checkedProtect, f.request(host, name))
 	}
 	if err != nil {
 		return err
@@ -122,7 +125,7 @@ func (a *app) moveRemotely(c *cobra.Command, host, name string, f moveFlags, noW
 		return unfinished(c.Name()+" VM", name, m)
 	}
 	return a.show(m, func(w io.Writer) {
-		fields(w, "machine", m.Name, "state", m.State, "host", host, "group", m.Group, "protection", m.Protection, "problem", m.Problem, "hint", m.Hint)
+		fields(w, "machine", titled(m.Name, m.Title), "state", m.State, "host", host, "group", m.Group, "protection", m.Protection, "problem", m.Problem, "hint", m.Hint)
 		if m.Protection == states.MachineProtected && !releases {
 			fmt.Fprintf(w, "\nthe VM has a recovery point once its first copy is complete; see redoubt status %s\n", m.Group)
 		}

@@ -127,12 +127,16 @@ func (a *app) listVMs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	return a.printVMs(all)
+}
+
+func (a *app) printVMs(all []vmStatus) error {
 	if a.json {
 		return a.printJSON(map[string]any{"machines": all})
 	}
 	t := newTable(a.out, "MACHINE", "STATE", "HOST", "GROUP", "PROTECTION", "LAG")
 	for _, v := range all {
-		t.row(v.Name, v.State, v.Host, v.Group, v.Protection, v.lag())
+		t.row(titled(v.Name, v.Title), v.State, v.Host, v.Group, v.Protection, v.lag())
 	}
 	t.flush()
 	for _, v := range all {
@@ -166,6 +170,14 @@ func (a *app) showVM(ctx context.Context, name string) error {
 	return &redoubt.Error{Op: "find VM", Object: name, Err: redoubt.ErrNotFound, Hint: "run redoubt vm list to see the VMs"}
 }
 
+// titled returns a VM's name for a table. A Proxmox VM has a title beside its VMID.
+func titled(name, title string) string {
+	if title == "" {
+		return name
+	}
+	return name + " (" + title + ")"
+}
+
 func (v vmStatus) lag() string {
 	if v.Group == "" || v.ProtectedBy != "" {
 		return ""
@@ -189,7 +201,7 @@ func (v vmStatus) unfinished() string {
 }
 
 func (v vmStatus) print(w io.Writer) {
-	pairs := []string{"machine", v.Name, "state", v.State, "host", v.Host, "group", v.Group, "protection", v.Protection, "lag", v.lag()}
+	pairs := []string{"machine", titled(v.Name, v.Title), "state", v.State, "host", v.Host, "group", v.Group, "protection", v.Protection, "lag", v.lag()}
 	if v.Capture != "" {
 		pairs = append(pairs, "capture", captureMode(v.Interval))
 	}

@@ -53,7 +53,7 @@ export function Machines() {
               )}
               {others.length > 0 && (
                 <Empty>
-                  There is no libvirt on {list(others.map(({ host }) => host))}. To protect a disk there, run{" "}
+                  There is no libvirt or Proxmox on {list(others.map(({ host }) => host))}. To protect a disk there, run{" "}
                   <code>redoubt protect PATH</code> on the host.
                 </Empty>
               )}
@@ -90,9 +90,9 @@ function Host({ host }: { host: HostInventory }) {
         id={({ name }) => name}
         empty="This host has no virtual machines."
         columns={{
-          Machine: ({ name, state }) => (
+          Machine: ({ name, title, state }) => (
             <>
-              <strong>{name}</strong>
+              <strong>{title ? `${name} (${title})` : name}</strong>
               <small>{sentence(state)}</small>
             </>
           ),
@@ -177,9 +177,11 @@ const effects: Record<string, string> = {
   snapshot: "The machine keeps its own disks, and gets one recovery point per interval.",
 };
 
-function Protect({ host: { host, snapshotCapture }, machine }: { host: HostInventory; machine: InventoryMachine }) {
+function Protect({ host: inventory, machine }: { host: HostInventory; machine: InventoryMachine }) {
+  const { host, snapshotCapture } = inventory;
+  const onlySnapshots = inventory.hypervisor === "proxmox";
   const { name, group } = machine;
-  const [chosen, setChosen] = useState("");
+  const [chosen, setChosen] = useState(onlySnapshots ? "snapshot" : "");
   const capture = snapshotCapture ? machine.capture || chosen : "continuous";
   const disks = machine.disks.filter((disk) => !disk.protected);
   const leftOut = (fields: FormData) =>
@@ -227,7 +229,7 @@ function Protect({ host: { host, snapshotCapture }, machine }: { host: HostInven
       run={(fields) => protect(fields, false)}
       command={command}
     >
-      {snapshotCapture && !group && (
+      {snapshotCapture && !onlySnapshots && !group && (
         <Select label="Capture" name="capture" options={captures} value={chosen} onChange={setChosen} />
       )}
       <p>{effects[capture]} A running machine keeps running.</p>
