@@ -142,6 +142,8 @@ func (h *Host) Select(ctx context.Context, s Selection) (here []string, elsewher
 	}
 	if len(here)+len(others) == 0 {
 		return nil, nil, s.NotFound("")
+	} else if len(others) == 0 {
+		return here, nil, nil
 	}
 	c, err := ask(ctx, h.daemon.GetConfig, q)
 	elsewhere = map[string][]string{}
