@@ -46,6 +46,7 @@ func run() int {
 	showVersion := flag.Bool("version", false, "print the version and exit")
 	report := flag.Bool(services.ReportFlag, false, "internal: in a protected server's copy, tell the runner how far the boot has come")
 	guard := flag.String(snapshot.GuardFlag, "", "internal: end the VM snapshots of the daemon with this run `directory`")
+	cut := flag.String(snapshot.HolderFlag, "", "internal: take and end the snapshot of a Proxmox VM that this `file` describes")
 	holdDir := flag.String(hold.Flag, "", "internal: hold and release a protected server's writes, with records in this `directory`")
 	bootDir := flag.String(services.BootFlag, "", "internal: power off at boot if the protected server with this data `directory` has failed over")
 	step := flag.String(services.StepFlag, "", "internal: run this `step` of a protected server's shutdown or boot")
@@ -61,6 +62,8 @@ func run() int {
 		return exitCode(services.ReportBoot(context.Background()))
 	case *guard != "":
 		return exitCode(snapshot.Guard(*guard, newLogger(config.Log{})))
+	case *cut != "":
+		return exitCode(snapshot.Hold(*cut, newLogger(config.Log{})))
 	case *holdDir != "":
 		return exitCode(hold.Main(*holdDir))
 	case *bootDir != "":

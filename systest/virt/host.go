@@ -85,15 +85,15 @@ func (h *Host) For(t testing.TB) *Host {
 	return &sub
 }
 
-// backports returns the folder with the unpacked packages, and downloads them the first time.
-func (h *Host) backports() string {
-	h.t.Helper()
+// Backports returns the folder with the unpacked packages of Debian's backports, and downloads them the first time.
+func Backports(t testing.TB) string {
+	t.Helper()
 	var stderr strings.Builder
-	cmd := exec.CommandContext(h.t.Context(), "bash", "-c", `bash "$(dirname "$(go env GOMOD)")/scripts/backports.sh"`)
+	cmd := exec.CommandContext(t.Context(), "bash", "-c", `bash "$(dirname "$(go env GOMOD)")/scripts/backports.sh"`)
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		h.t.Fatalf("scripts/backports.sh: %v: %s", err, &stderr)
+		t.Fatalf("scripts/backports.sh: %v: %s", err, &stderr)
 	}
 	return strings.TrimSpace(string(out))
 }
@@ -106,7 +106,7 @@ func leaveOut(t testing.TB, why any) {
 func (h *Host) hold(o Options) {
 	packages := ""
 	if o.Backports {
-		packages = h.backports()
+		packages = Backports(h.t)
 	}
 	cmd := exec.Command("sh", "-c", furnish, "host", h.Dir, strconv.FormatBool(o.KVM), packages, strconv.FormatBool(o.SharedLoopback))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS, Setpgid: true}

@@ -30,7 +30,7 @@ func TestPointsAreListed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := slices.Concat(Points(), DiskPoints(), GroupPoints(), HomePoints(), CommitPoints(), CapturePoints(), SnapshotPoints())
+	want := slices.Concat(Points(), DiskPoints(), GroupPoints(), HomePoints(), CommitPoints(), CapturePoints(), SnapshotPoints(), ProxmoxPoints())
 	slices.Sort(want)
 	slices.Sort(found)
 	if !slices.Equal(want, found) {

@@ -71,6 +71,12 @@ func SnapshotPoints() []string {
 	return []string{"snapshot.recorded", "snapshot.reserved", "snapshot.tracking", "snapshot.begun", "snapshot.exported", "snapshot.closing", "snapshot.released"}
 }
 
+// ProxmoxPoints are those of the process that holds a cut of a running Proxmox VM, in order.
+func ProxmoxPoints() []string {
+	return []string{"proxmox.locked", "proxmox.tracking", "proxmox.scratch", "proxmox.added", "proxmox.inserted", "proxmox.serving", "proxmox.exported",
+		"proxmox.closing", "proxmox.unexported", "proxmox.removed", "proxmox.undone"}
+}
+
 // MoveSteps are those of `redoubt vm protect` and `release`; their points are
 // vm.protect.STEP and vm.release.STEP.
 func MoveSteps() []string {

@@ -59,6 +59,9 @@ func New(root string) *Conn {
 		fencing: map[uuid.UUID]*sync.Mutex{}, paths: map[string]string{}}
 }
 
+// Root returns the argument of New.
+func (c *Conn) Root() string { return c.root }
+
 // Installed reports whether this computer has qm.
 func Installed() bool {
 	_, err := lookPath("qm")

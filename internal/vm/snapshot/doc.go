@@ -1,4 +1,5 @@
-// Package snapshot implements capture.Machine for a libvirt domain.
+// Package snapshot implements capture.Machine for a libvirt domain, which this comment describes,
+// and for a Proxmox VM, whose differences are in holder.go.
 //
 // # A cut of a running VM
 //

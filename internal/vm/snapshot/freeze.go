@@ -9,11 +9,11 @@ import (
 	"errors"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/disk/capture"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -25,15 +25,15 @@ var errThawed = busy("the guest was frozen for too long, and has been thawed")
 // GuardFreeze must be called before the guest of the domain with this name is frozen. The guard
 // thaws the guest if the daemon dies, if it calls done with false, or if it has not called done by
 // the deadline of ctx or after overdueAfter, whichever is later. Cut then fails until done is called.
-func (m *Machine) GuardFreeze(ctx context.Context, name string) (done func(thawed bool), _ error) {
+func (m *common) GuardFreeze(ctx context.Context, name string) (done func(thawed bool), _ error) {
 	for slices.ContainsFunc(m.records(), (*record).isFreeze) { // its late thaw would end this freeze
 		if err := errors.Join(ensureGuard(ctx, m.o.RunDir), uptime.Sleep(ctx, guardPoll)); err != nil {
 			return nil, err
 		}
 	}
 	deadline, _ := ctx.Deadline()
-	r := &record{Libvirt: m.o.Libvirt.Sockets(), UUID: m.o.UUID, Name: name, ThawAfter: max(overdueAfter, time.Until(deadline)),
-		dir: filepath.Join(cutsDir(m.o.RunDir), rand.Text())}
+	r := m.recordFor(name, rand.Text())
+	r.ThawAfter = max(overdueAfter, time.Until(deadline))
 	lock, err := r.publish()
 	if err != nil {
 		return nil, err
@@ -52,6 +52,14 @@ func (m *Machine) GuardFreeze(ctx context.Context, name string) (done func(thawe
 	return done, nil
 }
 
+// unlessThawed returns its arguments, unless the guard has thawed a guest that the cut should show frozen.
+func (m *common) unlessThawed(cut capture.Cut, err error) (capture.Cut, error) {
+	if r := m.freeze.Load(); err == nil && r != nil && r.revoked() {
+		return nil, errors.Join(errThawed, cut.Close())
+	}
+	return cut, err
+}
+
 func (r *record) isFreeze() bool { return r.ThawAfter > 0 }
 
 // guardFreeze watches the freeze whose record is open as f, ends it, and removes its files.
@@ -61,18 +69,22 @@ func (r *record) guardFreeze(f *os.File, log *slog.Logger) error {
 	}
 	if os.Remove(r.marker()) == nil {
 		log.Warn("thawing a guest that redoubtd has left frozen")
-		if err := r.thaw(); err != nil {
-			log.Error("cannot thaw the guest", "err", err, "hint", "run virsh domfsthaw")
+		thaw, hint := libvirt.At(r.Libvirt).Thaw, "run virsh domfsthaw"
+		if r.Proxmox != nil {
+			thaw, hint = r.Proxmox.conn().Thaw, "run qm guest cmd "+r.Name+" fsfreeze-thaw"
+		}
+		if err := r.thaw(thaw); err != nil {
+			log.Error("cannot thaw the guest", "err", err, "hint", hint)
 		}
 	}
-	return errors.Join(os.RemoveAll(r.dir), os.Remove(r.path()))
+	return r.remove()
 }
 
-func (r *record) thaw() error {
+func (r *record) thaw(thaw func(context.Context, string) (int32, error)) error {
 	ctx, cancel := context.WithTimeout(context.Background(), thawTimeout)
 	defer cancel()
 	for {
-		_, err := libvirt.At(r.Libvirt).Thaw(ctx, r.Name)
+		_, err := thaw(ctx, r.Name)
 		if err == nil || noQEMU(err) {
 			return nil
 		}

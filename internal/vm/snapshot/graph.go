@@ -8,7 +8,6 @@ import (
 
 	"libvirt.org/go/libvirtxml"
 
-	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/internal/vm/storage"
 )
 
@@ -22,6 +21,11 @@ const (
 // object holds the arguments of a QMP command.
 type object = map[string]any
 
+// monitor is a connection to QEMU, directly or through libvirt.
+type monitor interface {
+	QMP(command string, arguments, result any) error
+}
+
 // graph is QEMU's block nodes.
 type graph []*node
 
@@ -32,6 +36,11 @@ type node struct {
 	ReadOnly bool      `json:"ro"`
 	Image    image     `json:"image"`
 	Bitmaps  []*bitmap `json:"dirty-bitmaps"`
+
+	// These are used only for Proxmox.
+	Children     []child `json:"children"`
+	Active       *bool   `json:"active"`
+	DetectZeroes string  `json:"detect_zeroes"`
 
 	// queryGraph learns the bitmaps only of the first node of each device.
 	bitmapsUnknown bool
@@ -49,6 +58,7 @@ type bitmap struct {
 	Name                                string
 	Count, Granularity                  uint64
 	Recording, Inconsistent, Persistent bool
+	Busy                                bool
 }
 
 func (g graph) named(name string) *node {
@@ -136,12 +146,12 @@ func (n *node) blocksReverts() bool {
 }
 
 // addBitmap returns the action that starts to track writes for a cut.
-func (n *node) addBitmap(cut string, k libvirtxml.DomainDisk) object {
+func (n *node) addBitmap(cut string, layers int) object {
 	granularity := uint64(4096)
 	for n.Image.Size/granularity > maxBits {
 		granularity *= 2
 	}
-	name := fmt.Sprintf("%s%d-%d", bitmapStem(cut), len(layersOf(k)), n.Image.Size)
+	name := fmt.Sprintf("%s%d-%d", bitmapStem(cut), layers, n.Image.Size)
 	return bitmapAction("add", object{"node": n.Name, "name": name, "granularity": granularity, "persistent": n.storesBitmaps()})
 }
 
@@ -163,7 +173,7 @@ func bitmapAction(verb string, data object) object {
 	return object{"type": "block-dirty-bitmap-" + verb, "data": data}
 }
 
-func transact(s *libvirt.Session, actions []object) error {
+func transact(s monitor, actions []object) error {
 	if len(actions) == 0 {
 		return nil
 	}
@@ -171,7 +181,7 @@ func transact(s *libvirt.Session, actions []object) error {
 }
 
 // queryJobs returns the status of QEMU's jobs by their IDs.
-func queryJobs(s *libvirt.Session) (map[string]string, error) {
+func queryJobs(s monitor) (map[string]string, error) {
 	var list []struct{ ID, Status string }
 	err := s.QMP("query-jobs", nil, &list)
 	jobs := map[string]string{}

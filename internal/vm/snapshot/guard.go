@@ -42,6 +42,12 @@ func openGuardLock(runDir string) (*os.File, error) {
 	return os.OpenFile(filepath.Join(cutsDir(runDir), "guard.lock"), os.O_RDWR|os.O_CREATE, 0o600)
 }
 
+// selfCommand runs this program with one flag, out of reach of the signals for this process group.
+func selfCommand(flag, value string) *exec.Cmd {
+	return &exec.Cmd{Path: "/proc/self/exe", Args: []string{os.Args[0], "--" + flag, value},
+		Stderr: os.Stderr, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
+}
+
 // ensureGuard starts the guard unless it runs. The records that exist at the call are then guarded.
 func ensureGuard(ctx context.Context, runDir string) error {
 	lock, err := openGuardLock(runDir)
@@ -56,8 +62,7 @@ func ensureGuard(ctx context.Context, runDir string) error {
 	if running() {
 		return nil
 	}
-	cmd := &exec.Cmd{Path: "/proc/self/exe", Args: []string{os.Args[0], "--" + GuardFlag, runDir},
-		Stderr: os.Stderr, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
+	cmd := selfCommand(GuardFlag, runDir)
 	exited := make(chan error, 1)
 	go func() {
 		_, err := cmd.StdinPipe() // closed when this program ends or is replaced
@@ -157,6 +162,9 @@ func guardCut(path string, log *slog.Logger) error {
 	log = log.With("vm", r.UUID)
 	if r.isFreeze() {
 		return r.guardFreeze(f, log)
+	}
+	if r.Proxmox != nil {
+		return r.guardHolder(f, log)
 	}
 	files := scratchFiles{}
 	defer files.close()

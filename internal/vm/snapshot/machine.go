@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"sync/atomic"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -29,7 +29,7 @@ const (
 
 // Options configure a Machine.
 type Options struct {
-	Libvirt *libvirt.Conn
+	Libvirt *libvirt.Conn // not used for a Proxmox VM
 	UUID    uuid.UUID
 	// ScratchDir holds the blocks that the guest overwrites during a cut. It must be on a local file
 	// system, and QEMU must be able to pass through its parents. Machines may share it.
@@ -46,32 +46,32 @@ type Options struct {
 // Machine is a libvirt domain, running or off. A program that cuts a running domain must call
 // Guard when it is started with GuardFlag. Disks are named by their targets, such as vda.
 type Machine struct {
-	o       Options
-	storage *storage.Host
+	common
 	backups backupWatch
 	results resultWatch
-	sizes   map[string]uint64      // as of the last attempt to cut the running domain
-	freeze  atomic.Pointer[record] // nil unless the guest is meant to be frozen
+	sizes   map[string]uint64 // as of the last attempt to cut the running domain
 
 	// As of the last call of Interference.
 	watched   domain
 	sightings map[string]storage.Sighting // by the keys of domain.images
 }
 
-var _ capture.Machine = (*Machine)(nil)
-
 // New returns the machine. It does not connect to libvirt.
 func New(o Options) *Machine {
-	if o.Logger == nil {
-		o.Logger = slog.Default()
-	}
-	m := &Machine{o: o, storage: storage.NewHost(o.Libvirt, o.RunDir)}
-	if o.RunDir != "" && len(m.records()) > 0 { // the last daemon's guard may have been killed with it
-		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
-		defer cancel()
-		_ = ensureGuard(ctx, o.RunDir) // the next cut reports it
-	}
+	m := &Machine{}
+	m.init(o, o.Libvirt, m)
 	return m
+}
+
+func (m *Machine) newRecord() *record { return &record{Libvirt: m.o.Libvirt.Sockets()} }
+
+func (m *Machine) whyNotEnded(ctx context.Context) error {
+	// The guard cannot look at QEMU while a job that waited for the cut holds the monitor.
+	if _, err := m.inspect(ctx, nil); errors.Is(asBusy(err), capture.ErrBusy) {
+		return asBusy(err)
+	}
+	return &redoubt.Error{Op: "end the last snapshot of VM", Object: m.o.UUID.String(),
+		Err: fmt.Errorf("libvirt has not ended its job yet: %w", redoubt.ErrUnavailable), Hint: "start or restart libvirtd or virtqemud; VMs keep running meanwhile"}
 }
 
 func busy(why string) error { return fmt.Errorf("%w: %s", capture.ErrBusy, why) }
@@ -79,6 +79,11 @@ func busy(why string) error { return fmt.Errorf("%w: %s", capture.ErrBusy, why) 
 func busyWithJob(why string) error {
 	return redoubt.NewRemoteError(busy(why).Error(), capture.ErrBusy, capture.ErrOtherJob)
 }
+
+var (
+	errNotHere  = busy("it is not defined on this host")
+	errChanging = busy("it is starting, stopping, migrating, or being saved or snapshotted")
+)
 
 // asBusy marks the errors that end without help.
 func asBusy(err error) error {
@@ -97,6 +102,19 @@ type domain struct {
 	disks    map[string]libvirtxml.DomainDisk // those that were asked for, by name
 	copies   map[uint][]string                // the files of block jobs' destinations, by index; set by findCopies
 	nodes    graph                            // empty while it is off
+	// generation is added to the stamps. It changes when Proxmox rolls the VM back.
+	generation string
+}
+
+// selectDisks returns those of all disks that have one of the names, and a source.
+func selectDisks(all []libvirtxml.DomainDisk, names []string) map[string]libvirtxml.DomainDisk {
+	disks := map[string]libvirtxml.DomainDisk{}
+	for _, k := range all {
+		if k.Target != nil && k.Source != nil && slices.Contains(names, k.Target.Dev) {
+			disks[k.Target.Dev] = k
+		}
+	}
+	return disks
 }
 
 // inspect returns the domain, unless it is absent or changing.
@@ -112,13 +130,7 @@ func (m *Machine) inspect(ctx context.Context, names []string) (*domain, error) 
 		if err != nil {
 			return err
 		}
-		for _, name := range names {
-			for _, k := range all {
-				if k.Target != nil && k.Source != nil && k.Target.Dev == name {
-					d.disks[name] = k
-				}
-			}
-		}
+		d.disks = selectDisks(all, names)
 		if d.activity != libvirt.Inactive {
 			d.run, d.pid = s.Run(), libvirt.ProcessID(d.name, m.o.UUID.String())
 			d.nodes, err = queryGraph(s)
@@ -127,9 +139,9 @@ func (m *Machine) inspect(ctx context.Context, names []string) (*domain, error) 
 	})
 	switch {
 	case errors.Is(err, redoubt.ErrNotFound):
-		return nil, busy("it is not defined on this host")
+		return nil, errNotHere
 	case err == nil && d.activity == libvirt.Changing:
-		return nil, busy("it is starting, stopping, migrating, or being saved or snapshotted")
+		return nil, errChanging
 	}
 	return d, err
 }
@@ -169,10 +181,7 @@ func (m *Machine) Cut(ctx context.Context, since string, disks []string) (cut ca
 	default:
 		cut, err = m.cutRunning(ctx, d, since)
 	}
-	if r := m.freeze.Load(); err == nil && r != nil && r.revoked() {
-		return nil, errors.Join(errThawed, cut.Close())
-	}
-	return cut, asBusy(err)
+	return m.unlessThawed(cut, asBusy(err))
 }
 
 // Unchanged implements capture.Machine.
@@ -200,21 +209,12 @@ func (m *Machine) Size(ctx context.Context, name string) (uint64, error) {
 	if !ok || d.activity != libvirt.Inactive {
 		return m.o.Libvirt.Capacity(ctx, d.name, name)
 	}
-	disk, err := m.storage.Open(ctx, k, false)
-	if err != nil {
-		return 0, err
-	}
-	return disk.Size(), disk.Close()
+	return m.stoppedSize(ctx, k)
 }
 
 // Forget removes Redoubt's bitmaps, backup job and scratch files from the machine.
 func (m *Machine) Forget(ctx context.Context) error {
-	for _, r := range m.openCuts() {
-		if err := r.revoke(); err != nil {
-			return err
-		}
-	}
-	if err := errors.Join(m.awaitEnded(ctx), os.RemoveAll(m.sightingsPath()), m.removeRanges()); err != nil {
+	if err := errors.Join(m.endCuts(ctx), os.RemoveAll(m.sightingsPath()), m.removeRanges()); err != nil {
 		return err
 	}
 	err := m.o.Libvirt.Session(ctx, "remove Redoubt's bitmaps from VM", m.o.UUID, func(s *libvirt.Session) error {

@@ -13,11 +13,9 @@ import (
 	"github.com/google/uuid"
 	"golang.org/x/sys/unix"
 
-	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/jsonfile"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
-	"github.com/redoubt-dr/redoubt/internal/disk/capture"
 )
 
 var recordFormat = jsonfile.Format{Name: "redoubt-cut", Version: 1}
@@ -38,6 +36,8 @@ type record struct {
 	ThawAfter time.Duration `json:"thaw_after,omitempty"`
 	// AppArmor holds the domain's rules from before the cut, if it is confined.
 	AppArmor string `json:"apparmor,omitempty"`
+	// Proxmox is set for a Proxmox VM. Name is then its VMID, and the Disks have only their targets.
+	Proxmox *proxmoxRecord `json:"proxmox,omitempty"`
 
 	dir string // holds the cut's socket and its marker
 }
@@ -64,6 +64,15 @@ func (r *record) revoked() bool  { return unix.Access(r.marker(), unix.F_OK) != 
 
 // listening reports whether QEMU has created the cut's socket.
 func (r *record) listening() bool { return unix.Access(r.socket(), unix.F_OK) == nil }
+
+func (r *record) remove() error { return errors.Join(os.RemoveAll(r.dir), os.Remove(r.path())) }
+
+// recordFor returns a new record for the VM with this name. id tells the records of a host apart.
+func (m *common) recordFor(name, id string) *record {
+	r := m.hypervisor.newRecord()
+	r.UUID, r.Name, r.dir = m.o.UUID, name, filepath.Join(cutsDir(m.o.RunDir), id)
+	return r
+}
 
 // publish writes the record. It is locked until the returned file is closed.
 func (r *record) publish() (*os.File, error) {
@@ -110,9 +119,9 @@ func filesIn(dir, pattern string) (paths []string) {
 func listRecords(runDir string) []string { return filesIn(cutsDir(runDir), "*"+recordSuffix) }
 
 // openCuts returns the machine's cuts that the guard has yet to end.
-func (m *Machine) openCuts() []*record { return slices.DeleteFunc(m.records(), (*record).isFreeze) }
+func (m *common) openCuts() []*record { return slices.DeleteFunc(m.records(), (*record).isFreeze) }
 
-func (m *Machine) records() (records []*record) {
+func (m *common) records() (records []*record) {
 	for _, path := range listRecords(m.o.RunDir) {
 		if r, err := readRecord(path); err == nil && r.UUID == m.o.UUID {
 			records = append(records, r)
@@ -121,9 +130,19 @@ func (m *Machine) records() (records []*record) {
 	return records
 }
 
+// endCuts revokes the machine's cuts, and waits until they have ended.
+func (m *common) endCuts(ctx context.Context) error {
+	for _, r := range m.openCuts() {
+		if err := r.revoke(); err != nil {
+			return err
+		}
+	}
+	return m.awaitEnded(ctx)
+}
+
 // awaitEnded waits until the guard has ended the machine's cuts. It also removes scratch files
 // that a crash of the host has left.
-func (m *Machine) awaitEnded(ctx context.Context) error {
+func (m *common) awaitEnded(ctx context.Context) error {
 	wait, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	for len(m.openCuts()) > 0 {
@@ -131,12 +150,7 @@ func (m *Machine) awaitEnded(ctx context.Context) error {
 			return err
 		}
 		if uptime.Sleep(wait, guardPoll) != nil {
-			// The guard cannot look at QEMU while a job that waited for the cut holds the monitor.
-			if _, err := m.inspect(ctx, nil); errors.Is(asBusy(err), capture.ErrBusy) {
-				return asBusy(err)
-			}
-			return &redoubt.Error{Op: "end the last snapshot of VM", Object: m.o.UUID.String(),
-				Err: fmt.Errorf("libvirt has not ended its job yet: %w", redoubt.ErrUnavailable), Hint: "start or restart libvirtd or virtqemud; VMs keep running meanwhile"}
+			return m.hypervisor.whyNotEnded(ctx)
 		}
 	}
 	for _, path := range filesIn(m.o.ScratchDir, "*"+m.o.UUID.String()+"-*.scratch") { // the names of 0.3.0 have no prefix

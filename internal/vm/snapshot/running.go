@@ -15,7 +15,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/disk/capture"
-	"github.com/redoubt-dr/redoubt/internal/disk/nbdclient"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
@@ -23,18 +22,16 @@ import (
 // changedBitmap is the name under which a view exports its changes.
 const changedBitmap = "changed"
 
+const scratchHint = "free some space there, or set libvirt.scratch_dir to a directory on a larger local file system"
+
 var errEnded = fmt.Errorf("the snapshot has ended early: %w", redoubt.ErrUnavailable)
 
-// runningCut is a cut of a running VM.
+// runningCut is a cut of a running libvirt domain.
 type runningCut struct {
-	m         *Machine
-	id, since cutID
-	time      time.Time
-	record    *record
-	lock      *os.File
-	views     map[string]*runningView
+	exportedCut
+	m    *Machine
+	lock *os.File
 
-	yield     chan struct{}
 	stopWatch func()
 	watching  sync.WaitGroup
 }
@@ -54,8 +51,8 @@ func (m *Machine) cutRunning(ctx context.Context, d *domain, since string) (capt
 		return nil, err
 	}
 	id.Bitmap = rand.Text()[:12]
-	c := &runningCut{m: m, id: id, since: parseCutID(since), views: map[string]*runningView{}, yield: make(chan struct{})}
-	c.record = &record{Libvirt: m.o.Libvirt.Sockets(), UUID: m.o.UUID, Name: d.name, AppArmor: readRules(m.o.UUID), dir: filepath.Join(cutsDir(m.o.RunDir), id.Bitmap)}
+	c := &runningCut{m: m, exportedCut: m.newExportedCut(d, id, parseCutID(since))}
+	c.record.AppArmor = readRules(m.o.UUID)
 	track := d.nodes.removeBitmaps(c.since.Bitmap)
 	for name, k := range d.disks {
 		top, target := d.nodes.top(k), k.Target.Dev
@@ -65,13 +62,13 @@ func (m *Machine) cutRunning(ctx context.Context, d *domain, since string) (capt
 		}
 		disk := recordedDisk{Target: target, Node: top.Name, Size: top.Image.Size, Scratch: filepath.Join(m.o.ScratchDir, m.scratchName(id.Bitmap, target))}
 		c.record.Disks = append(c.record.Disks, disk)
-		c.views[name] = &runningView{cut: c, disk: disk, opaque: k.Source.Network != nil, changes: m.findChanges(ctx, d, name, c.since, id)}
+		c.views[name] = &runningView{cut: &c.exportedCut, disk: disk, opaque: k.Source.Network != nil, changes: m.findChanges(ctx, d, name, c.since, id)}
 		if c.views[name].changes == nil && top.Driver == "qcow2" {
 			if err := m.checkImagesLoaded(ctx); err != nil {
 				return nil, err
 			}
 		}
-		track = append(track, top.addBitmap(id.Bitmap, k))
+		track = append(track, top.addBitmap(id.Bitmap, len(layersOf(k))))
 	}
 	if c.lock, err = c.record.publish(); err != nil {
 		return nil, err
@@ -128,12 +125,7 @@ func (c *runningCut) open(ctx context.Context, track []object) error {
 		return err
 	}
 	crashpoint.Here("snapshot.exported")
-	for _, v := range c.views {
-		if v.client, err = nbdclient.Dial(ctx, nbdclient.Options{Socket: c.record.socket(), Export: v.export(), Timeout: overdueAfter, ConfirmHoles: true}); err != nil {
-			return err
-		}
-	}
-	return nil
+	return c.connect(ctx)
 }
 
 // checkSizes fails if a disk no longer fits its scratch file. QEMU would refuse the backup job, and
@@ -159,8 +151,7 @@ func (c *runningCut) reserve() (map[string]string, error) {
 	}
 	for _, k := range c.record.Disks {
 		if err := createScratch(k.Scratch, k.Size); err != nil {
-			return nil, &redoubt.Error{Op: "reserve scratch space in", Object: o.ScratchDir, Err: err,
-				Hint: "free some space there, or set libvirt.scratch_dir to a directory on a larger local file system"}
+			return nil, &redoubt.Error{Op: "reserve scratch space in", Object: o.ScratchDir, Err: err, Hint: scratchHint}
 		}
 		if err := libvirt.Admit(o.Group, o.ScratchDir, k.Scratch); err != nil {
 			return nil, err
@@ -216,17 +207,6 @@ func (c *runningCut) watchGuard(ctx context.Context) {
 	}
 }
 
-func (c *runningCut) ID() string             { return c.id.String() }
-func (c *runningCut) Time() time.Time        { return c.time }
-func (c *runningCut) Yield() <-chan struct{} { return c.yield }
-
-func (c *runningCut) Disk(name string) capture.View {
-	if v := c.views[name]; v != nil {
-		return v
-	}
-	return nil
-}
-
 // Check waits a while for libvirt to return, because an error costs a comparison of all disks.
 func (c *runningCut) Check() error {
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
@@ -269,10 +249,6 @@ func (c *runningCut) Close() error {
 func (c *runningCut) release() {
 	c.stopWatch()
 	c.watching.Wait()
-	for _, v := range c.views {
-		if v.client != nil {
-			v.client.Close()
-		}
-	}
+	c.disconnect()
 	c.lock.Close()
 }

@@ -84,7 +84,7 @@ func createScratch(path string, size uint64) error {
 		return err
 	}
 	defer s.Close()
-	if err := s.checkRoom(s.reserved); err != nil {
+	if err := checkRoom(s.File, s.reserved); err != nil {
 		return err
 	}
 	if err := s.allocate(0, 0, s.reserved); err != nil {
@@ -121,11 +121,11 @@ func createScratch(path string, size uint64) error {
 	return os.NewSyscallError("fallocate", unix.Fallocate(int(s.Fd()), 0, 0, s.data*cluster))
 }
 
-// checkRoom returns an error if n more bytes would nearly fill the file system, which may also
+// checkRoom returns an error if n more bytes would nearly fill the file system of f, which may also
 // hold the images of guests.
-func (s *scratch) checkRoom(n int64) error {
+func checkRoom(f *os.File, n int64) error {
 	var fs unix.Statfs_t
-	if err := unix.Fstatfs(int(s.Fd()), &fs); err != nil {
+	if err := unix.Fstatfs(int(f.Fd()), &fs); err != nil {
 		return err
 	}
 	block := uint64(fs.Bsize)
@@ -154,7 +154,7 @@ func (s *scratch) keepAhead(recycle bool) error {
 	}
 	for s.reserved < s.end*cluster && s.reserved+reserveStep <= st.Size()+headroom {
 		if !recycle {
-			err = s.checkRoom(reserveStep)
+			err = checkRoom(s.File, reserveStep)
 		} else if s.freed+headroom/4 > st.Size() {
 			return nil // writes to the newest part may still be in flight
 		} else if s.allocate(unix.FALLOC_FL_PUNCH_HOLE, s.freed, s.freed+reserveStep) == nil {
@@ -179,7 +179,7 @@ func (s *scratch) keepAhead(recycle bool) error {
 // the next change of permissions, and writes that are in flight fail.
 func (s *scratch) discard() error {
 	st, err := s.Stat()
-	if err != nil || st.Size() <= s.data*cluster || s.checkRoom(reserveStep) != nil {
+	if err != nil || st.Size() <= s.data*cluster || checkRoom(s.File, reserveStep) != nil {
 		return err
 	}
 	s.freed = max(s.freed, st.Size()-headroom/4)

@@ -1,15 +1,66 @@
 package snapshot
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"syscall"
+	"time"
+
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/disk/capture"
 	"github.com/redoubt-dr/redoubt/internal/disk/nbdclient"
-	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
-// runningView is one disk of a runningCut. It discards replies that arrive after the cut was revoked
+var errBroken = &redoubt.Error{Op: "read the snapshot", Err: fmt.Errorf("QEMU has given it up to spare the guest: %w", redoubt.ErrUnavailable),
+	Hint: "if this happens often, set libvirt.scratch_dir to a directory on a larger or faster local file system"}
+
+// exportedCut is a cut whose views QEMU serves at the socket of its record.
+type exportedCut struct {
+	of        *common
+	id, since cutID
+	time      time.Time
+	record    *record
+	views     map[string]*runningView
+	yield     chan struct{}
+}
+
+func (m *common) newExportedCut(d *domain, id, since cutID) exportedCut {
+	return exportedCut{of: m, id: id, since: since, record: m.recordFor(d.name, id.Bitmap), views: map[string]*runningView{}, yield: make(chan struct{})}
+}
+
+func (c *exportedCut) ID() string             { return c.id.String() }
+func (c *exportedCut) Time() time.Time        { return c.time }
+func (c *exportedCut) Yield() <-chan struct{} { return c.yield }
+
+func (c *exportedCut) Disk(name string) capture.View {
+	if v := c.views[name]; v != nil {
+		return v
+	}
+	return nil
+}
+
+func (c *exportedCut) connect(ctx context.Context) (err error) {
+	for _, v := range c.views {
+		if v.client, err = nbdclient.Dial(ctx, nbdclient.Options{Socket: c.record.socket(), Export: v.export(), Timeout: overdueAfter, ConfirmHoles: true}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *exportedCut) disconnect() {
+	for _, v := range c.views {
+		if v.client != nil {
+			v.client.Close()
+		}
+	}
+}
+
+// runningView is one disk of an exportedCut. It discards replies that arrive after the cut was revoked
 // or has lost its scratch data.
 type runningView struct {
-	cut    *runningCut
+	cut    *exportedCut
 	disk   recordedDisk
 	client *nbdclient.Client
 	// opaque is set for a network disk. QEMU holds up the guest while it asks Ceph for holes.
@@ -26,7 +77,7 @@ func (v *runningView) export() string {
 
 // exportChanges adds an export of the scratch node with a copy of the changes, unless they turn out
 // to be unknown. The view then uses libvirt's export.
-func (v *runningView) exportChanges(s *libvirt.Session, scratch string) error {
+func (v *runningView) exportChanges(s monitor, scratch string) error {
 	b := v.changes
 	if b == nil {
 		return nil
@@ -54,8 +105,11 @@ func (v *runningView) ReadAt(p []byte, off uint64) error {
 }
 
 func (v *runningView) unlessEnded(err error) error {
-	if v.cut.record.revoked() || scratchEmptied(v.disk.Scratch) {
+	if v.cut.record.revoked() || v.disk.Scratch != "" && scratchEmptied(v.disk.Scratch) {
 		return errEnded
+	}
+	if v.cut.record.Proxmox != nil && errors.Is(err, syscall.EPERM) {
+		return errBroken
 	}
 	return err
 }
@@ -84,7 +138,7 @@ func (v *runningView) Changed(fn func(redoubt.Extent)) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		ranges, known = v.cut.m.withEarlierRanges(all, v.disk.Target, v.cut.since)
+		ranges, known = v.cut.of.withEarlierRanges(all, v.disk.Target, v.cut.since)
 	}
 	for _, e := range ranges {
 		fn(e)

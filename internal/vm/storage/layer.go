@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"strings"
 	"syscall"
 
 	"libvirt.org/go/libvirtxml"
@@ -37,7 +38,15 @@ func (h *Host) resolveLayer(ctx context.Context, s *libvirtxml.DomainDiskSource,
 	l = &layer{source: s, format: format, followsHeader: below == nil}
 	if n := s.Network; n != nil && n.Protocol == "rbd" {
 		l.rbd, err = h.resolveRBD(ctx, n, cmp.Or(n.Auth, auth))
-	} else if l.path, err = h.libvirt.PathOf(ctx, s); err == nil && l.path == "" {
+	} else if a, ok := h.conn.(activator); ok {
+		if l.path, err = a.Activate(ctx, s); err == nil && strings.HasPrefix(l.path, "rbd:") {
+			l.rbd, err = parseRBD(l.path)
+			l.path = ""
+		}
+	} else {
+		l.path, err = h.conn.PathOf(ctx, s)
+	}
+	if err == nil && l.path == "" && l.rbd == nil {
 		err = errors.New("only files, block devices and RBD images can be opened while the VM is off")
 	}
 	if s.Encryption != nil {

@@ -6,6 +6,8 @@ import (
 	"encoding/base64"
 	"fmt"
 	"net"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +15,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
 // mtimeInterval exceeds the time for which librbd writes without updating an image's timestamp.
@@ -27,17 +30,64 @@ type rbdImage struct {
 	keyErr                 error  // why libvirt has not returned the key
 }
 
-func (h *Host) resolveRBD(ctx context.Context, n *libvirtxml.DomainDiskSourceNetwork, auth *libvirtxml.DomainDiskAuth) (*rbdImage, error) {
+func newRBDImage(n *libvirtxml.DomainDiskSourceNetwork) *rbdImage {
 	r := &rbdImage{DomainDiskSourceNetwork: n}
 	r.pool, r.image, _ = strings.Cut(n.Name, "/")
 	if namespace, image, ok := strings.Cut(r.image, "/"); ok {
 		r.namespace, r.image = namespace, image
 	}
-	if auth != nil && auth.Secret != nil {
+	return r
+}
+
+func (h *Host) resolveRBD(ctx context.Context, n *libvirtxml.DomainDiskSourceNetwork, auth *libvirtxml.DomainDiskAuth) (*rbdImage, error) {
+	r := newRBDImage(n)
+	if l, ok := h.conn.(*libvirt.Conn); ok && auth != nil && auth.Secret != nil {
 		r.user = auth.Username
-		r.key, r.keyErr = h.libvirt.Secret(ctx, *auth.Secret)
+		r.key, r.keyErr = l.Secret(ctx, *auth.Secret)
 	}
 	return r, ctx.Err()
+}
+
+var (
+	rbdField   = regexp.MustCompile(`(\\:|[^:])+`)
+	keyringKey = regexp.MustCompile(`(?m)^\s*key\s*=\s*(\S+)`)
+)
+
+// parseRBD reads an address as Proxmox prints it, such as
+// rbd:POOL/IMAGE:mon_host=HOST\:PORT;HOST:id=USER:keyring=PATH.
+func parseRBD(address string) (_ *rbdImage, err error) {
+	name, options, _ := strings.Cut(strings.TrimPrefix(address, "rbd:"), ":")
+	r := newRBDImage(&libvirtxml.DomainDiskSourceNetwork{Name: name})
+	for _, field := range rbdField.FindAllString(options, -1) {
+		switch key, value, _ := strings.Cut(strings.ReplaceAll(field, `\:`, ":"), "="); key {
+		case "conf":
+			r.Config = &libvirtxml.DomainDiskSourceNetworkConfig{File: value}
+		case "id":
+			r.user = value
+		case "keyring": // QEMU has no option for it
+			if r.key, err = readKeyring(value); err != nil {
+				return nil, err
+			}
+		case "mon_host":
+			for monitor := range strings.SplitSeq(value, ";") {
+				host, port, err := net.SplitHostPort(monitor)
+				if err != nil {
+					host = strings.Trim(monitor, "[]")
+				}
+				r.Hosts = append(r.Hosts, libvirtxml.DomainDiskSourceHost{Name: host, Port: port})
+			}
+		}
+	}
+	return r, nil
+}
+
+// readKeyring returns the key in a keyring, or nil if it has several and Ceph must choose.
+func readKeyring(path string) ([]byte, error) {
+	text, err := os.ReadFile(path)
+	if keys := keyringKey.FindAllSubmatch(text, -1); len(keys) == 1 {
+		return base64.StdEncoding.AppendDecode(nil, keys[0][1])
+	}
+	return nil, err
 }
 
 func (r *rbdImage) options(secret func([]byte) string) object {

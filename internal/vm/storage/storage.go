@@ -1,4 +1,4 @@
-// Package storage opens the disks of a libvirt domain that is off, through qemu-nbd, and tells
+// Package storage opens the disks of a VM that is off, through qemu-nbd, and tells
 // whether they have changed or are in use. It supports files, block devices and Ceph RBD.
 package storage
 
@@ -19,9 +19,20 @@ import (
 // ErrInUse is returned for a disk that is open elsewhere.
 var ErrInUse = errors.New("the disk is in use by another program, or by a VM on another host")
 
+// A Resolver is the hypervisor that knows where volumes are: a *libvirt.Conn or a *proxmox.Conn.
+type Resolver interface {
+	PathOf(context.Context, *libvirtxml.DomainDiskSource) (string, error)
+}
+
+// An activator is a Resolver whose volumes may be missing while their VM is off.
+type activator interface {
+	// Activate returns a path, or the address of an RBD image in QEMU's notation.
+	Activate(context.Context, *libvirtxml.DomainDiskSource) (string, error)
+}
+
 // Host gives access to disks. Except for Observe, calls of its methods and of Disk.Close must not overlap.
 type Host struct {
-	libvirt  *libvirt.Conn
+	conn     Resolver
 	qemuUser func(context.Context) (*syscall.Credential, error)
 	runDir   string
 	headers  map[string]header // by path
@@ -29,8 +40,12 @@ type Host struct {
 }
 
 // NewHost returns a Host that creates its sockets below runDir.
-func NewHost(conn *libvirt.Conn, runDir string) *Host {
-	return &Host{conn, conn.QEMUUser, runDir, map[string]header{}, map[string]int{}}
+func NewHost(conn Resolver, runDir string) *Host {
+	qemuUser := func(context.Context) (*syscall.Credential, error) { return nil, nil } // Proxmox's QEMU is root
+	if l, ok := conn.(*libvirt.Conn); ok {
+		qemuUser = l.QEMUUser
+	}
+	return &Host{conn, qemuUser, runDir, map[string]header{}, map[string]int{}}
 }
 
 // Stamp returns a short text that changes when k is written, resized or replaced, or ErrInUse.
