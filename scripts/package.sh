@@ -28,6 +28,8 @@ lay_out() {
 	install -D -m 0644 packaging/redoubt.tmpfiles.conf "$usr/lib/tmpfiles.d/redoubt.conf"
 	install -D -m 0644 -t "$usr/share/redoubt/libvirt" packaging/libvirt/{apparmor,redoubt.cil}
 	install -m 0755 -t "$usr/share/redoubt/libvirt" packaging/libvirt/allow-qemu
+	install -D -m 0644 -t "$usr/share/redoubt/proxmox" packaging/proxmox/RedoubtPlugin.pm
+	install -m 0755 -t "$usr/share/redoubt/proxmox" packaging/proxmox/link-plugin
 	install -D -m 0755 -t "$usr/share/redoubt/checks" packaging/checks/e2fsck
 	install -D -m 0644 -t "$usr/share/man/man8" packaging/package/redoubtd.8
 	"$1" debug man "$usr/share/man/man1" >/dev/null

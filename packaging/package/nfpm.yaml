@@ -7,7 +7,7 @@ arch: ${ARCH}
 section: admin
 maintainer: ${MAINTAINER}
 homepage: https://github.com/redoubt-dr/redoubt
-license: Apache-2.0
+license: Apache-2.0 AND AGPL-3.0-or-later # the second is that of the Proxmox storage plug-in
 description: |
   disaster recovery for the disks of Linux hosts
   Redoubt replicates every write to a secondary site, where any retained

@@ -7,6 +7,7 @@ case $1 in configure | [1-9]) ;; *) exit 0 ;; esac
 systemd-sysusers redoubt.conf
 systemd-tmpfiles --create redoubt.conf || true # it needs /proc, and runs again at boot
 /usr/share/redoubt/libvirt/allow-qemu || echo "redoubt: could not install the AppArmor or SELinux rules that let QEMU use protected disks: see /usr/share/doc/redoubt/docs/guides/hypervisors.md"
+/usr/share/redoubt/proxmox/link-plugin || echo "redoubt: could not install the storage plug-in for Proxmox VE: see /usr/share/doc/redoubt/docs/guides/proxmox.md"
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
 

@@ -22,6 +22,7 @@ if [ -d /run/systemd/system ]; then
 	/usr/bin/redoubtd share-agent remove-all || true
 fi
 /usr/share/redoubt/libvirt/allow-qemu --undo || true
+/usr/share/redoubt/proxmox/link-plugin --undo || true
 rm -rf /var/cache/redoubt-files
 rm -f /etc/libvirt/hooks/qemu.d/redoubt # written by "redoubt vm protect"
 systemctl --quiet disable redoubtd.socket redoubtd.service || true # a masked unit
