@@ -17,7 +17,9 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
+	"github.com/redoubt-dr/redoubt/internal/vm/hypervisor"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/internal/vm/proxmox"
 )
 
 // Computer is the host or node that this process runs on.
@@ -42,7 +44,11 @@ func (c *Computer) Checks() []Check {
 		{Name: Certificates, Subject: c.Config.Identity, Run: c.certificate},
 		{Name: Mounts, Subject: c.Config.DataDir, Run: c.dataDir},
 		{Name: Space, Subject: "the directories of journals and images", Run: c.groupDirectories},
-		{Name: Libvirt, Subject: "libvirt", Run: c.libvirt},
+	}
+	if conn, ok := hypervisor.Open(c.Config.Hypervisor, c.Config.Libvirt.Socket).(*proxmox.Conn); ok {
+		checks = append(checks, Check{Name: Proxmox, Subject: "Proxmox VE", Run: func(ctx context.Context) Findings { return c.proxmox(ctx, conn) }})
+	} else {
+		checks = append(checks, Check{Name: Libvirt, Subject: "libvirt", Run: c.libvirt})
 	}
 	for _, n := range c.Nodes {
 		checks = append(checks, Check{Name: Ports, Subject: "the connection to " + n.Addr, Limit: helloLimit + dialBackLimit,
@@ -104,4 +110,29 @@ func (c *Computer) libvirt(ctx context.Context) Findings {
 		return Found(Libvirt, level, "qemu-img is not installed, so VMs that are shut off cannot be protected", "install the package qemu-utils or qemu-img")
 	}
 	return Passed(Libvirt, "libvirt %s and QEMU %s are supported", v.Libvirt, v.QEMU)
+}
+
+func (c *Computer) proxmox(ctx context.Context, conn *proxmox.Conn) Findings {
+	cfg := c.Config
+	level := Warning // A group whose VM is affected has a health reason of its own.
+	if cfg.Runner != nil || cfg.Hypervisor != "" || cfg.Libvirt.AllowRemoteProtect {
+		level = Problem
+	} else if cfg.Source == nil && cfg.Target == nil {
+		return nil
+	}
+	local, all, err := conn.Nodes()
+	if errors.Is(err, fs.ErrPermission) && level != Problem {
+		return Found(Proxmox, Note, "the daemon's user may not read /etc/pve, so this computer cannot run VMs for Redoubt", "if it should, see docs/guides/proxmox.md")
+	}
+	if err == nil {
+		err = conn.Check(ctx)
+	}
+	if err != nil {
+		return Failed(Proxmox, level, err, "check Proxmox with pveversion and qm list")
+	}
+	if cfg.Source != nil && len(all) > 1 && len(cfg.Libvirt.Cluster) == 0 && cfg.Name != local {
+		return Found(Proxmox, Warning, fmt.Sprintf("this host is named %s, but its Proxmox node is named %s, so protection does not follow a VM to another node", cfg.Name, local),
+			"list the names of all hosts in libvirt.cluster on each of them; see docs/guides/proxmox.md")
+	}
+	return Passed(Proxmox, "the release of Proxmox VE on node %s is supported", local)
 }

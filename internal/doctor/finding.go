@@ -39,6 +39,7 @@ const (
 	Mounts        = "mounts"
 	Space         = "space"
 	Libvirt       = "libvirt"
+	Proxmox       = "proxmox"
 	Tools         = "tools"
 	Alerts        = "alerts"
 	Encryption    = "encryption"
@@ -47,7 +48,7 @@ const (
 )
 
 // order lists the checks so that causes come before their effects.
-var order = []string{Configuration, Daemon, Certificates, Ports, Clocks, Versions, Mounts, Space, Libvirt, Tools, Alerts, Encryption, Setup, Health}
+var order = []string{Configuration, Daemon, Certificates, Ports, Clocks, Versions, Mounts, Space, Libvirt, Proxmox, Tools, Alerts, Encryption, Setup, Health}
 
 var levels = []string{Problem, Warning, Note, OK}
 

@@ -96,6 +96,7 @@ var tiers = []*group{
 			"internal/server/reboot":     `TestAWritableFileSystemGivesNoEvidence TestCostOfEvidence TestEvidenceOfABusyXFS TestEvidenceOfRealFileSystems TestFileIsWrittenBeneathItsFileSystem TestMountsDoNotHideARestoredXFS TestOfflineChangesToExt4 TestOfflineChangesToXFS TestOnlyAVolumeWithManyGroupsMissesTheDeadline`,
 			"plan":                       `TestTheDNSExampleMovesRecordsAndMovesThemBack TestTheFenceExamplePowersOneServerOff`,
 			"internal/vm/readdress":      `TestCopiesCoverTheNetworkFiles`,
+			"internal/vm/proxmox":        `TestQEMUFromStartToPowerOff TestTPMStateIsStoredAndLoaded`,
 			"target":                     `TestCompactionDoesNotWidenALoss TestCompactionKeepsALossALoss TestFullNodeKeepsItsReserve TestFullSiteFreesSpace TestHistory`,
 			"source": `TestAppBookmarkOfAFileSystem TestDataDirIsMissed TestDeviceGetsABetterName TestDevicesChangeNames
 				TestDeviceChangedWhileStopped TestNBDClients TestSecondaryRemembersTheGroup`,

@@ -149,7 +149,11 @@ func (c *Conn) PauseAtPowerOff(ctx context.Context, vmid string, ready func()) (
 	failed := func(err error) (bool, error) {
 		return false, &redoubt.Error{Op: "keep QEMU running for VM", Object: vmid, Err: err}
 	}
-	if err := c.Busy(vmid); err != nil { // closing our connection would also end the exception for a real backup
+	conf, err := c.Config(vmid)
+	if err != nil {
+		return false, err
+	}
+	if err := conf.busy(vmid); err != nil { // closing our connection would also end the exception for a real backup
 		return false, err
 	}
 	run, _ := c.Process(vmid)
@@ -163,13 +167,10 @@ func (c *Conn) PauseAtPowerOff(ctx context.Context, vmid string, ready func()) (
 	}
 	ready()
 	err = poll(ctx, pollEvery, func() bool {
-		var answer struct{ Status string }
-		brief, cancel := context.WithTimeout(ctx, statusLimit)
-		defer cancel()
-		_ = c.qmp(brief, vmid, "query-status", nil, &answer) // the next round asks again
-		now, _ := c.Process(vmid)
-		poweredOff = run > 0 && now == run && answer.Status == "shutdown"
-		return poweredOff || now != run || now < 0
+		now, running := c.observe(ctx, vmid, conf)
+		same := running && now.run == run
+		poweredOff = same && now.status == "shutdown"
+		return poweredOff || !same
 	})
 	if err != nil {
 		return failed(err)
