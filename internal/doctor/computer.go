@@ -46,7 +46,8 @@ func (c *Computer) Checks() []Check {
 		{Name: Space, Subject: "the directories of journals and images", Run: c.groupDirectories},
 	}
 	if conn, ok := hypervisor.Open(c.Config.Hypervisor, c.Config.Libvirt.Socket).(*proxmox.Conn); ok {
-		checks = append(checks, Check{Name: Proxmox, Subject: "Proxmox VE", Run: func(ctx context.Context) Findings { return c.proxmox(ctx, conn) }})
+		checks = append(checks, Check{Name: Proxmox, Subject: "Proxmox VE", Limit: helloLimit + dialBackLimit, // pveversion is slow to start
+			Run: func(ctx context.Context) Findings { return c.proxmox(ctx, conn) }})
 	} else {
 		checks = append(checks, Check{Name: Libvirt, Subject: "libvirt", Run: c.libvirt})
 	}

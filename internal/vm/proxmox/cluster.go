@@ -33,6 +33,7 @@ type Guest struct {
 	ID, Name, Node, Pool string
 	Tags                 []string
 	Container, Template  bool
+	UUID                 uuid.UUID // the Identity of a VM
 }
 
 func unavailable(err error) error {
@@ -192,8 +193,12 @@ func (c *Conn) Guests() (out []Guest, _ error) {
 	}
 	for _, folder := range []string{vmFolder, containerFolder} {
 		err := c.each(nodes, folder, func(node, vmid string, conf Config) {
-			out = append(out, Guest{ID: vmid, Name: cmp.Or(conf["name"], conf["hostname"]), Node: node, Pool: pools[vmid], Tags: conf.ownTags(),
-				Container: folder == containerFolder, Template: isTrue(conf["template"])})
+			g := Guest{ID: vmid, Name: cmp.Or(conf["name"], conf["hostname"]), Node: node, Pool: pools[vmid], Tags: conf.ownTags(),
+				Container: folder == containerFolder, Template: isTrue(conf["template"])}
+			if !g.Container {
+				g.UUID = conf.identity(vmid)
+			}
+			out = append(out, g)
 		})
 		if err != nil {
 			return nil, err
@@ -211,18 +216,41 @@ func (c *Conn) Nodes() (local string, all []string, err error) {
 	if local, err = c.node(); err != nil {
 		return "", nil, err
 	}
-	var members struct{ Nodelist map[string]any }
-	text, err := os.ReadFile(c.root + "/etc/pve/.members")
-	if err == nil {
-		err = json.Unmarshal(text, &members)
-	}
+	m, err := c.members()
 	if err != nil {
-		return "", nil, unavailable(err)
+		return "", nil, err
 	}
-	if len(members.Nodelist) == 0 { // not in a cluster
+	if len(m.Nodelist) == 0 {
 		return local, []string{local}, nil
 	}
-	return local, slices.Sorted(maps.Keys(members.Nodelist)), nil
+	return local, slices.Sorted(maps.Keys(m.Nodelist)), nil
+}
+
+// membership is empty on a node that is not in a cluster.
+type membership struct {
+	Cluster  *struct{ Quorate int }
+	Nodelist map[string]any
+}
+
+func (c *Conn) members() (m membership, _ error) {
+	text, exists, err := c.read(".members")
+	if !exists {
+		return m, err
+	}
+	if err := json.Unmarshal([]byte(text), &m); err != nil {
+		return m, unavailable(err)
+	}
+	return m, nil
+}
+
+// checkQuorum returns an error if /etc/pve may be out of date.
+func (c *Conn) checkQuorum(vmid string) error {
+	m, err := c.members()
+	if err != nil || m.Cluster == nil || m.Cluster.Quorate != 0 {
+		return err
+	}
+	return &redoubt.Error{Op: "inspect VM", Object: vmid, Hint: "check the cluster with pvecm status",
+		Err: fmt.Errorf("this Proxmox node has no quorum, so the VM may be running on another node: %w", redoubt.ErrUnavailable)}
 }
 
 // section returns the settings below a header such as "vm: 101" in a file such as storage.cfg.

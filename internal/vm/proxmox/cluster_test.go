@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/uuid"
+
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
@@ -117,6 +119,10 @@ func TestFindTellsAMissingVMFromAMissingCluster(t *testing.T) {
 	expect("on another node, with a restored backup here", redoubt.ErrNotFound)
 	must(t, os.Rename(filepath.Join(n.root, webThere), filepath.Join(n.root, webHere)))
 	expect("after a migration", nil)
+	n.write("etc/pve/.members", `{"cluster": {"name": "a", "quorate": 0}}`)
+	expect("without quorum", redoubt.ErrUnavailable)
+	n.write("etc/pve/.members", `{"cluster": {"name": "a", "quorate": 1}}`)
+	expect("with quorum", nil)
 	n.write(webHere, "smbios1: uuid=00000000-0000-4000-8000-000000000001\n")
 	expect("after its VMID was reused", redoubt.ErrNotFound)
 	if _, err := n.Config("../../pve1/qemu-server/101"); !errors.Is(err, redoubt.ErrNotFound) {
@@ -140,7 +146,8 @@ func TestGuestsAndNodes(t *testing.T) {
 	must(t, err)
 	local, all, err := n.Nodes()
 	must(t, err)
-	want := "[{101 web pve2 prod/eu [dr shop] false false} {200 dns pve1 prod/eu [] true false} {1000  pve1  [] false true}] pve1 [pve1 pve2]\n"
+	want := fmt.Sprintf("[{101 web pve2 prod/eu [dr shop] false false %s} {200 dns pve1 prod/eu [] true false %s} {1000  pve1  [] false true %s}] pve1 [pve1 pve2]\n",
+		webID, uuid.Nil, Identity("1000", ""))
 	if got := fmt.Sprintln(guests, local, all); got != want {
 		t.Error(got)
 	}

@@ -61,7 +61,8 @@ func (c *Conn) Inspect(ctx context.Context, vmid string) (*libvirt.Domain, error
 	return c.inspect(ctx, vmid, conf), nil
 }
 
-// Find is Inspect by Identity.
+// Find is Inspect by Identity. It does not report a VM as off while the node has no quorum, because
+// the HA manager may have started it elsewhere, on the same disks.
 func (c *Conn) Find(ctx context.Context, id uuid.UUID) (*libvirt.Domain, error) {
 	vmid, conf, local, err := c.locate(id)
 	if err != nil {
@@ -71,7 +72,13 @@ func (c *Conn) Find(ctx context.Context, id uuid.UUID) (*libvirt.Domain, error) 
 		c.forgetRun(vmid)
 		return nil, &redoubt.Error{Op: "inspect VM", Object: id.String(), Err: fmt.Errorf("the VM is not on this node: %w", redoubt.ErrNotFound)}
 	}
-	return c.inspect(ctx, vmid, conf), nil
+	d := c.inspect(ctx, vmid, conf)
+	if d.State == libvirt.Off {
+		if err := c.checkQuorum(vmid); err != nil {
+			return nil, err
+		}
+	}
+	return d, nil
 }
 
 // InspectAll returns the VMs of this node, by VMID.
