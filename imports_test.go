@@ -114,7 +114,7 @@ var importTable = []importRule{
 	{"target/gc", with(libraries, "cluster/catalog", "target/pace", "target/segment")},
 	{"target/scrub", with(libraries, "cluster/catalog", "target/pace", "target/segment", "target/index", "target/gc")},
 	{"target/repair", with(libraries, "ship", "cluster/catalog", "target/pace", "target/segment", "target/index", "target/shards")},
-	{"internal/vm/runner", with(libraries, "timeline", "internal/site/config", "blockdev", "internal/vm")},
+	{"internal/vm/runner", with(libraries, "timeline", "internal/site/config", "blockdev", "internal/disk/nbdclient", "internal/vm")},
 	{"internal/vm/addressplan", with(libraries, "internal/vm/readdress")},
 	{"internal/vm/dispatch", with(libraries, "internal/site/checklist", "timeline", "blockdev", "cluster", "target", "internal/vm")},
 	{"admin", with(libraries, "timeline", "internal/site/calls")},

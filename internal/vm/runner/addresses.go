@@ -104,7 +104,7 @@ func (m *machine) newAddressFiles(ctx context.Context) (files []readdress.Mentio
 	if err != nil || isOff(d) || !d.HasAgent() {
 		return nil, err
 	}
-	if text := readdress.ReadGuestFile(ctx, m.libvirt, m.Domain, readdress.NewAddressesFile); len(text) > 0 {
+	if text := readdress.ReadGuestFile(ctx, m.virt, m.Domain, readdress.NewAddressesFile); len(text) > 0 {
 		err = json.Unmarshal(text, &files)
 	}
 	return files, err
@@ -149,7 +149,7 @@ func (m *machine) missingAddresses(ctx context.Context, report *vm.BootReport, a
 		return m.addresses.missing
 	case agent:
 		m.addresses.asked = m.r.o.Now()
-		interfaces, err := m.libvirt.GuestInterfaces(ctx, m.Domain)
+		interfaces, err := m.virt.GuestInterfaces(ctx, m.Domain)
 		if err != nil {
 			return m.addresses.missing
 		}

@@ -37,6 +37,12 @@ func carriedFiles(d *vm.Definition) map[string][]byte {
 // observed returns what home has recorded about the machine; nothing if home runs an older version.
 func (b *builder) observed() *vm.Observed { return cmp.Or(b.def.Observed, &vm.Observed{}) }
 
+func (f *Fit) noteMissingState(o *vm.Observed) {
+	for _, problem := range o.Missing {
+		f.risk("on the protected host, %s: see redoubt vm status", problem)
+	}
+}
+
 // boot puts in the firmware, and the files that have come with the definition.
 func (b *builder) boot(home *etree.Element) {
 	os := b.domain.SelectElement("os")
@@ -46,9 +52,7 @@ func (b *builder) boot(home *etree.Element) {
 			add(os, name).SetText(filepath.Join(b.dir, name))
 		}
 	}
-	for _, problem := range b.observed().Missing {
-		b.risk("on the protected host, %s: see redoubt vm status", problem)
-	}
+	b.noteMissingState(b.observed())
 	loader := func(name string) string { return attr(home, "os/loader", name) }
 	template, chosen := attr(home, "os/nvram", "template"), b.observed().Firmware
 	switch code := text(home, "os/loader"); {

@@ -155,9 +155,9 @@ func (b *builder) xml() (string, error) {
 	return etree.NewDocumentWithRoot(b.domain.Copy()).WriteToString()
 }
 
-func (b *builder) lack(format string, v ...any)     { note(&b.Lacks, fmt.Sprintf(format, v...)) }
-func (b *builder) leaveOut(format string, v ...any) { note(&b.LeftOut, fmt.Sprintf(format, v...)) }
-func (b *builder) risk(format string, v ...any)     { note(&b.Risks, fmt.Sprintf(format, v...)) }
+func (f *Fit) lack(format string, v ...any)     { note(&f.Lacks, fmt.Sprintf(format, v...)) }
+func (f *Fit) leaveOut(format string, v ...any) { note(&f.LeftOut, fmt.Sprintf(format, v...)) }
+func (f *Fit) risk(format string, v ...any)     { note(&f.Risks, fmt.Sprintf(format, v...)) }
 
 func note(list *[]string, s string) {
 	switch s = vm.Printable(s); {

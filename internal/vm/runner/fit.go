@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/beevik/etree"
 	"libvirt.org/go/libvirtxml"
@@ -22,23 +23,43 @@ func (r *Runner) Fit(ctx context.Context, t Trial) (Fit, error) {
 	if t.Test {
 		o.Test, o.Network = "test", "test"
 	}
-	b, err := r.draft(ctx, o, &t.Definition, *cmp.Or(t.NVRAMSize, new(-1)))
+	fit, err := r.backend.fit(ctx, o, &t.Definition, *cmp.Or(t.NVRAMSize, new(-1)))
 	if err != nil {
 		return Fit{}, err
 	}
 	if err := makeDir(r.o.Dir); err != nil {
-		b.lack("the runner cannot create its directory for VMs: %v", err)
+		fit.lack("the runner cannot create its directory for VMs: %v", err)
+	}
+	fit.AppliesAddressRules, fit.DropsEnlightenments = true, true
+	return fit, nil
+}
+
+// refusal returns the lacks as an error, or nil if there are none.
+func (f *Fit) refusal() error {
+	if len(f.Lacks) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(f.Lacks, "; "))
+}
+
+func (l libvirtBackend) fit(ctx context.Context, o Order, def *vm.Definition, nvramSize int) (Fit, error) {
+	b, err := l.r.draft(ctx, o, def, nvramSize)
+	if err != nil {
+		return Fit{}, err
 	}
 	if len(b.Lacks) == 0 {
-		r.probeEnlightenments(ctx, b)
+		l.r.probeEnlightenments(ctx, b)
 	}
-	b.AppliesAddressRules, b.DropsEnlightenments = true, true
 	return b.Fit, nil
 }
 
 // draft builds the domain for an order, and checks that this host can run it.
 func (r *Runner) draft(ctx context.Context, o Order, def *vm.Definition, nvramSize int) (*builder, error) {
 	b := &builder{Order: o, def: def, dir: r.dir(o.ID), socket: r.socket(o.ID), nvramSize: nvramSize}
+	if def.Kind == vm.Proxmox {
+		b.lack("a Proxmox VM needs a Proxmox node as its runner: add one with a token from redoubt token create --role runner")
+		return b, nil
+	}
 	if err := b.build(); err != nil {
 		return nil, err
 	}
@@ -53,7 +74,7 @@ func (r *Runner) draft(ctx context.Context, o Order, def *vm.Definition, nvramSi
 	if err := b.checkNeeds(ctx, r.o.Libvirt, offer); err != nil {
 		return nil, err
 	}
-	b.checkProof()
+	b.checkProof(Proof(b.Mapping["ready"]), b.defaultProof(), b.hasDevice)
 	if emulator := b.checkPlatform(offer); emulator != "" {
 		caps, err := r.o.Libvirt.Capabilities(ctx, emulator, attr(b.domain, "os/type", "arch"), attr(b.domain, "os/type", "machine"), attr(b.domain, ".", "type"))
 		if err != nil {
@@ -76,10 +97,15 @@ func (r *Runner) draft(ctx context.Context, o Order, def *vm.Definition, nvramSi
 	case errors.Is(err, redoubt.ErrNotFound):
 	case err != nil:
 		return nil, err
-	case !slices.ContainsFunc(r.all(), func(m *machine) bool { return m.group == o.Group && m.is(d) }):
+	case !r.placedFor(o.Group, d):
 		b.lack("another VM on the runner is already named %s: rename one of them with virsh domrename", b.name)
 	}
 	return b, nil
+}
+
+// placedFor reports whether this runner has made d for a group.
+func (r *Runner) placedFor(group string, d *libvirt.Domain) bool {
+	return slices.ContainsFunc(r.all(), func(m *machine) bool { return m.group == group && m.is(d) })
 }
 
 // checkNeeds notes the files, networks, interfaces and memory that this host lacks.
@@ -105,13 +131,18 @@ func (b *builder) checkNeeds(ctx context.Context, conn *libvirt.Conn, offer libv
 		}
 	}
 	b.Needs, b.Free = b.memory(), offer.Free
-	switch {
-	case b.Needs > offer.Memory:
-		b.lack("the VM needs %d MiB of memory, and the runner has only %d MiB: give it less with %s", b.Needs>>20, offer.Memory>>20, mapCommand("memory", "SIZE"))
-	case b.Needs > offer.Free && b.Test != "":
-		b.lack("the VM needs %d MiB of memory, and running VMs leave only %d MiB for a test failover", b.Needs>>20, max(0, offer.Free>>20))
-	}
+	b.checkMemory(offer.Memory, b.Test != "")
 	return nil
+}
+
+// checkMemory compares Needs with Free, and with all the bytes that the host has.
+func (f *Fit) checkMemory(total int64, test bool) {
+	switch {
+	case f.Needs > total:
+		f.lack("the VM needs %d MiB of memory, and the runner has only %d MiB: give it less with %s", f.Needs>>20, total>>20, mapCommand("memory", "SIZE"))
+	case f.Needs > f.Free && test:
+		f.lack("the VM needs %d MiB of memory, and running VMs leave only %d MiB for a test failover", f.Needs>>20, max(0, f.Free>>20))
+	}
 }
 
 // memory returns the bytes that libvirt would give the domain: NUMA cells and memory modules go

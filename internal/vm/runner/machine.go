@@ -6,15 +6,14 @@ import (
 	"errors"
 	"maps"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
-	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/hypervisor"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -30,7 +29,7 @@ const (
 // machine is one that is placed on this host.
 type machine struct {
 	r                  *Runner
-	libvirt            *libvirt.Conn
+	virt               hypervisor.Hypervisor
 	id, group, network string
 	router             router
 	left               bool // its network; under Runner.networks
@@ -56,7 +55,7 @@ func (m *machine) inspect(ctx context.Context) (*libvirt.Domain, error) {
 	if m.Domain == "" {
 		return nil, nil
 	}
-	d, err := m.libvirt.Inspect(ctx, m.Domain)
+	d, err := m.virt.Inspect(ctx, m.Domain)
 	if errors.Is(err, redoubt.ErrNotFound) || err == nil && !m.is(d) {
 		return nil, nil
 	}
@@ -104,10 +103,15 @@ func (m *machine) start(ctx context.Context, d *libvirt.Domain) (err error) {
 	// A new mapping waits while the domain has disks that defining it again would drop.
 	remap := !maps.Equal(m.Mapping, m.Defined) && m.unprotectedDisk(d) == (Finding{})
 	if d == nil || m.Started == 0 || remap {
-		if err := m.define(ctx); err != nil {
+		def, err := m.fetch(ctx)
+		if err != nil {
 			return err
 		}
-		if d, err = m.libvirt.Inspect(ctx, m.Domain); err != nil {
+		if err := m.r.backend.define(ctx, m, def); err != nil {
+			return err
+		}
+		m.Defined = m.Mapping
+		if d, err = m.virt.Inspect(ctx, m.Domain); err != nil {
 			return err
 		}
 	}
@@ -116,61 +120,17 @@ func (m *machine) start(ctx context.Context, d *libvirt.Domain) (err error) {
 			return err
 		}
 	}
-	if err := m.listen(); err != nil {
+	if err := m.serveDisks(); err != nil {
 		return err
 	}
-	if err := m.libvirt.Start(ctx, m.Domain); err != nil {
+	if err := m.virt.Start(ctx, m.Domain); err != nil {
 		return err
 	}
 	m.Started, m.Boot, m.process = m.Start, m.r.o.Boot, 0
 	return m.save()
 }
 
-// define lays out the machine's files, and gives libvirt the domain.
-func (m *machine) define(ctx context.Context) error {
-	def, err := m.fetch(ctx)
-	if err != nil {
-		return err
-	}
-	b, err := m.r.draft(ctx, m.Order, def, len(def.NVRAM))
-	if err != nil {
-		return err
-	}
-	if len(b.Lacks) > 0 {
-		return errors.New(strings.Join(b.Lacks, "; "))
-	}
-	m.Domain, m.UUID, m.DefaultProof, m.LeftOut = b.name, b.uuid, b.defaultProof(), b.LeftOut
-	if d, err := m.libvirt.Inspect(ctx, m.Domain); err == nil && !m.is(d) {
-		return errors.New("the VM of an earlier failover is still being removed")
-	}
-	xml, err := b.xml()
-	if err = errors.Join(err, makeDir(m.r.o.Dir), makeDir(b.dir), m.save()); err != nil {
-		return err
-	}
-	// Before the TPM's state is stored by the UUID: libvirt refuses that of another domain.
-	if err := m.libvirt.Define(ctx, xml); err != nil {
-		return err
-	}
-	for name, content := range carriedFiles(def) {
-		if len(content) > 0 {
-			err = errors.Join(err, vfs.WriteAtomic(vfs.OS, filepath.Join(b.dir, name), content))
-		}
-	}
-	if b.domain.FindElement("devices/tpm") == nil {
-		def.TPM = nil
-	}
-	if _, gone := os.Stat(m.statePaths().NVRAM); m.Started == 0 || gone != nil && len(def.NVRAM) > 0 {
-		err = errors.Join(err, m.statePaths().Store(def.State))
-	}
-	if err == nil {
-		m.Defined = m.Mapping
-	}
-	return err
-}
-
-func (m *machine) statePaths() vm.StatePaths {
-	return vm.StatePaths{NVRAM: filepath.Join(m.r.dir(m.id), nvramFile), TPM: filepath.Join(m.r.o.TPMDir, m.UUID)}
-}
+func (m *machine) serveDisks() error { return cmp.Or(m.listen(), m.r.backend.publish(m)) }
 
 func (m *machine) observe(ctx context.Context, d *libvirt.Domain) (Report, error) {
 	if isOff(d) {
@@ -185,14 +145,14 @@ func (m *machine) observe(ctx context.Context, d *libvirt.Domain) (Report, error
 	}
 	m.offSince = time.Time{}
 	if d.Run != m.process {
-		if err := errors.Join(m.listen(), m.runsIn(m.r.o.Boot), m.libvirt.KeepConnected(ctx, m.Domain, m.r.socket(m.id))); err != nil {
+		if err := errors.Join(m.listen(), m.runsIn(m.r.o.Boot), m.r.backend.started(ctx, m)); err != nil {
 			return Report{}, err
 		}
 		m.process, m.proved, m.addresses = d.Run, "", addressWatch{}
 	}
 	switch {
 	case d.State == libvirt.Stalled:
-		return m.report(Paused, errors.New("the VM is paused until its disks are available again")), m.libvirt.Resume(ctx, m.Domain)
+		return m.report(Paused, errors.New("the VM is paused until its disks are available again")), m.virt.Resume(ctx, m.Domain)
 	case d.State == libvirt.Paused:
 		return m.report(Paused, nil), nil
 	}
@@ -228,7 +188,7 @@ func (m *machine) observeBoot(ctx context.Context, agent bool) Report {
 // crashed reports whether a machine that is off was not meant to be. d may be nil.
 func (m *machine) crashed(d *libvirt.Domain) bool {
 	hostRestarted := m.Boot != "" && m.Boot != m.r.o.Boot
-	return hostRestarted || d != nil && d.Crashed
+	return hostRestarted || d != nil && m.r.backend.crashed(m, d)
 }
 
 func (m *machine) runsIn(boot string) error {
@@ -255,7 +215,7 @@ func (m *machine) shutdown(ctx context.Context) (off bool, _ error) {
 	}
 	if now := m.r.o.Now(); now.Sub(m.askedAt) > retryShutdown {
 		m.askedAt = now
-		_ = m.libvirt.AskShutdown(ctx, m.Domain) // a guest that obeys may not answer any more
+		_ = m.virt.AskShutdown(ctx, m.Domain) // a guest that obeys may not answer any more
 	}
 	return false, nil
 }
@@ -264,7 +224,7 @@ func (m *machine) collect(context.Context) (vm.State, error) {
 	if m.Started == 0 {
 		return vm.State{}, nil
 	}
-	return m.statePaths().Load()
+	return m.r.backend.state(m)
 }
 
 func (m *machine) screenshot(ctx context.Context) ([]byte, error) {
@@ -272,9 +232,9 @@ func (m *machine) screenshot(ctx context.Context) ([]byte, error) {
 		return nil, err
 	} else if isOff(d) || len(d.Live.Devices.Videos) == 0 {
 		return nil, &redoubt.Error{Op: "take a screenshot of", Object: m.group, Err: redoubt.NewRemoteError("the VM is off, or has no screen", redoubt.ErrState),
-			Hint: "a screenshot needs a running VM with a <video> device"}
+			Hint: "a screenshot needs a running VM with a video device"}
 	}
-	dump, err := m.libvirt.Screen(ctx, m.Domain)
+	dump, err := m.virt.Screen(ctx, m.Domain)
 	if err != nil {
 		return nil, &redoubt.Error{Op: "take a screenshot of", Object: m.Domain, Err: err}
 	}
@@ -288,15 +248,15 @@ func (m *machine) remove(ctx context.Context) error {
 	m.broken = redoubt.ErrClosed
 	d, err := m.inspect(ctx)
 	if d != nil {
-		if err = m.libvirt.Destroy(ctx, m.Domain); err == nil {
-			err = m.libvirt.Undefine(ctx, m.Domain)
+		if err = m.virt.Destroy(ctx, m.Domain); err == nil {
+			err = m.r.backend.undefine(ctx, m)
 		}
 	}
 	if m.hangUp != nil {
 		m.hangUp()
 	}
 	if err == nil {
-		err = m.leaveNetwork(ctx)
+		err = errors.Join(m.r.backend.unpublish(m), m.leaveNetwork(ctx))
 	}
 	if err == nil {
 		err = os.RemoveAll(m.r.dir(m.id))

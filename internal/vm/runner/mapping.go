@@ -45,6 +45,12 @@ func validSubnet(s string) bool {
 	return isHost && p.Bits() >= 16 && p.Bits() <= 29
 }
 
+// inRange reports whether s is a number from low to high, without a sign or leading zeros.
+func inRange(s string, low, high int) bool {
+	n, _ := strconv.Atoi(s)
+	return strconv.Itoa(n) == s && low <= n && n <= high
+}
+
 func valid(key, value string) (ok bool, want string) {
 	switch family, of, _ := strings.Cut(key, "."); {
 	case family == "network":
@@ -59,6 +65,10 @@ func valid(key, value string) (ok bool, want string) {
 		return of != "", family + ".NAME=OTHER starts the VM with the CPU model or machine type OTHER instead of NAME, and '" + family + ".*=OTHER' uses OTHER whatever the original was"
 	case family == "hyperv":
 		return slices.Contains(enlightenments, of) && value == "off", "hyperv.NAME=off drops a Hyper-V enlightenment; the names are " + strings.Join(enlightenments, ", ")
+	case key == "vmid", key == "test.vmid":
+		return inRange(value, firstVMID, lastVMID), "give a Proxmox VM ID from 100 to 999999999"
+	case family == "vlan":
+		return of != "" && (value == "none" || inRange(value, 1, 4094)), "set vlan.OLD to a VLAN tag from 1 to 4094, or to none; OLD is a tag, or the bridge or server's card of an untagged network"
 	case key == "emulator":
 		return path.IsAbs(value), "give the absolute path of QEMU on the runners"
 	case key == "type":
@@ -80,7 +90,7 @@ func valid(key, value string) (ok bool, want string) {
 		return value == "none" || validSubnet(value),
 			"give the runner's address in the test network with a prefix from /16 to /29, such as 10.0.0.1/24, or none"
 	}
-	return false, "the keys are network.NAME, path.PATH, cpu.MODEL, machine.TYPE, hyperv.NAME, emulator, type, memory, cpus, runner, ready, ready.limit, test.subnet, test.addresses, " + readdress.Keys
+	return false, "the keys are network.NAME, path.PATH, cpu.MODEL, machine.TYPE, hyperv.NAME, vlan.OLD, vmid, test.vmid, emulator, type, memory, cpus, runner, ready, ready.limit, test.subnet, test.addresses, " + readdress.Keys
 }
 
 // NamesFiles reports whether it has runners run a program, or show a file to a guest.

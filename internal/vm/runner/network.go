@@ -31,18 +31,26 @@ func isolated(name, subnet string) *libvirtxml.Network {
 }
 
 // joinNetwork starts the network of a test unless it is there.
-func (m *machine) joinNetwork(ctx context.Context) (err error) {
+func (m *machine) joinNetwork(ctx context.Context) error {
 	m.r.networks.Lock()
 	defer m.r.networks.Unlock()
-	if subnet := m.Mapping["test.subnet"]; subnet != "" {
-		return m.libvirt.StartNetwork(ctx, isolated(m.network, subnet))
+	return m.r.backend.startNetwork(ctx, m.network, m.Mapping["test.subnet"])
+}
+
+func (l libvirtBackend) startNetwork(ctx context.Context, name, subnet string) (err error) {
+	if subnet != "" {
+		return l.conn.StartNetwork(ctx, isolated(name, subnet))
 	}
 	for range 4 { // libvirt refuses one that is in use; these are reserved for benchmarks
-		if err = m.libvirt.StartNetwork(ctx, isolated(m.network, fmt.Sprintf("198.%d.%d.1/24", 18+rand.N(2), rand.N(256)))); err == nil {
+		if err = l.conn.StartNetwork(ctx, isolated(name, fmt.Sprintf("198.%d.%d.1/24", 18+rand.N(2), rand.N(256)))); err == nil {
 			break
 		}
 	}
 	return err
+}
+
+func (l libvirtBackend) endNetwork(ctx context.Context, name string) error {
+	return l.conn.EndNetwork(ctx, name)
 }
 
 // leaveNetwork ends it behind its last machine.
@@ -53,5 +61,5 @@ func (m *machine) leaveNetwork(ctx context.Context) error {
 	if m.network == "" || slices.ContainsFunc(m.r.all(), func(other *machine) bool { return other.network == m.network && !other.left }) {
 		return nil
 	}
-	return m.libvirt.EndNetwork(ctx, m.network)
+	return m.r.backend.endNetwork(ctx, m.network)
 }

@@ -48,6 +48,14 @@ func (m *machine) unprotectedDisk(d *libvirt.Domain) Finding {
 	if d == nil || m.Test != "" {
 		return Finding{}
 	}
+	return m.r.backend.unprotectedDisk(m, d)
+}
+
+func unprotected(d *libvirt.Domain, target, what, hint string) Finding {
+	return Finding{vm.Printable(fmt.Sprintf("disk %s of VM %s %s, so writes to it are not replicated back to the protected host", target, d.Name, what)), vm.Printable(hint)}
+}
+
+func (libvirtBackend) unprotectedDisk(m *machine, d *libvirt.Domain) Finding {
 	for _, domain := range []*libvirtxml.Domain{d.Live, d.Config} {
 		scope := "--config"
 		if !isOff(d) && domain == d.Live {
@@ -56,7 +64,7 @@ func (m *machine) unprotectedDisk(d *libvirt.Domain) Finding {
 		for _, disk := range domain.Devices.Disks {
 			what, hint := m.checkDisk(disk, scope)
 			if what != "" {
-				return Finding{vm.Printable(fmt.Sprintf("disk %s of VM %s %s, so writes to it are not replicated back to the protected host", disk.Target.Dev, d.Name, what)), vm.Printable(hint)}
+				return unprotected(d, disk.Target.Dev, what, hint)
 			}
 		}
 	}

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/redoubt-dr/redoubt/internal/vm"
 )
 
 // Proof is what shows that a guest has booted, as the key ready of a Mapping has it.
@@ -44,26 +46,32 @@ func (p Proof) valid() bool {
 	return p == "agent" || p == "write" || p == "running"
 }
 
-// defaultProof is the best one that needs no knowledge of the guest. Many machines have the
-// agent's channel but not the agent, so home must have seen it, unless home is too old to tell.
 func (b *builder) defaultProof() Proof {
-	if b.readsReports() {
+	return bestProof(b.def, b.readsReports(), b.hasDevice("channel"))
+}
+
+func (b *builder) hasDevice(kind string) bool { return b.domain.FindElement("devices/"+kind) != nil }
+
+// bestProof returns the best one that needs no knowledge of the guest. Many machines have the
+// agent's channel but not the agent, so home must have seen it, unless home is too old to tell.
+func bestProof(def *vm.Definition, reports, channel bool) Proof {
+	if reports {
 		return reportProof
 	}
-	if b.domain.FindElement("devices/channel") != nil && (b.def.Observed == nil || b.def.Observed.Agent) {
+	if channel && (def.Observed == nil || def.Observed.Agent) {
 		return "agent"
 	}
 	return "write"
 }
 
 // checkProof notes a proof that cannot come. That keeps no machine from starting.
-func (b *builder) checkProof() {
-	kind, _ := Proof(b.Mapping["ready"]).split()
+func (f *Fit) checkProof(ready, best Proof, hasDevice func(kind string) bool) {
+	kind, _ := ready.split()
 	device := map[string]string{"agent": "channel", "mount": "channel", "port": "interface", "serial": "serial"}[kind]
-	if device != "" && b.domain.FindElement("devices/"+device) == nil {
-		b.leaveOut("the boot check %s cannot pass, because the VM has no %s device", b.Mapping["ready"], device)
-	} else if device == "channel" && b.defaultProof() != "agent" {
-		b.leaveOut("the boot check %s needs the guest agent, which has not been seen running on the protected host", b.Mapping["ready"])
+	if device != "" && !hasDevice(device) {
+		f.leaveOut("the boot check %s cannot pass, because the VM has no %s device", ready, device)
+	} else if device == "channel" && best != "agent" {
+		f.leaveOut("the boot check %s needs the guest agent, which has not been seen running on the protected host", ready)
 	}
 }
 
@@ -76,17 +84,17 @@ func (m *machine) prove(ctx context.Context, agent bool) error {
 	}
 	switch kind, argument := m.proof().split(); kind {
 	case "agent":
-		return m.libvirt.Agent(ctx, m.Domain, "guest-ping", nil, nil)
+		return m.virt.Agent(ctx, m.Domain, "guest-ping", nil, nil)
 	case "mount":
 		type mount struct{ Mountpoint string }
 		var mounts []mount
-		err := m.libvirt.Agent(ctx, m.Domain, "guest-get-fsinfo", nil, &mounts)
+		err := m.virt.Agent(ctx, m.Domain, "guest-get-fsinfo", nil, &mounts)
 		return unless(slices.Contains(mounts, mount{argument}) || slices.Contains(mounts, mount{filepath.Clean(argument)}), err, "the guest has nothing mounted at the path that the boot check names")
 	case "serial":
 		said, err := os.ReadFile(filepath.Join(m.r.dir(m.id), serialFile))
 		return unless(bytes.Contains(said, []byte(argument)), err, "the expected text has not appeared on the first serial port")
 	case "write":
-		n, err := m.libvirt.Written(ctx, m.Domain)
+		n, err := m.virt.Written(ctx, m.Domain)
 		return unless(n > 0, err, "the guest has not written to any disk")
 	case "port":
 		return m.knock(ctx, argument)
@@ -108,7 +116,7 @@ func (m *machine) knock(ctx context.Context, where string) error {
 	hosts := []string{m.newAddress(host)}
 	if err != nil {
 		port = where
-		if hosts, err = m.libvirt.Addresses(ctx, m.Domain); err != nil {
+		if hosts, err = m.virt.Addresses(ctx, m.Domain); err != nil {
 			return err
 		}
 		hosts = slices.Concat(m.NewAddresses, slices.DeleteFunc(hosts, func(h string) bool { return slices.Contains(m.NewAddresses, h) }))

@@ -1,4 +1,4 @@
-// Package runner starts machines at the secondary site, on a host with libvirt. The master
+// Package runner starts machines at the secondary site, on a host with libvirt or Proxmox. The master
 // target that has their disks gives the orders (package dispatch); the disks come through
 // the daemon's TLS port. A definition is from a host that may be compromised, so the
 // domain is built from a list of what is allowed. docs/guides/runners.md is the manual.

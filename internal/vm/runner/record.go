@@ -15,11 +15,12 @@ const (
 	recordFile = "record"
 	nvramFile  = "nvram"
 	serialFile = "serial"
+	tpmFile    = "tpm" // only on Proxmox
 	reportFile = "boot-report"
 )
 
 // record is what a runner keeps of a machine: docs/internals/formats/runner.md. It is durable before
-// libvirt hears of the domain, and deleted after it.
+// the hypervisor hears of the domain, and deleted after it.
 type record struct {
 	Order
 	Domain       string   `json:"domain"`
@@ -27,6 +28,8 @@ type record struct {
 	Defined      Mapping  `json:"defined"` // by which the domain was built
 	DefaultProof Proof    `json:"default_proof"`
 	LeftOut      []string `json:"left_out"`
+
+	Volumes map[string]volume `json:"volumes,omitempty"` // only on Proxmox; by drive, such as scsi0
 
 	Started int    `json:"started"` // the last Order.Start that was carried out
 	Boot    string `json:"boot"`    // of the host in which it runs; empty: it was shut down

@@ -18,7 +18,9 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/vm/hypervisor"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/internal/vm/proxmox"
 )
 
 // Between two hellos: with machines, or until the site has answered; else.
@@ -32,23 +34,25 @@ const announceTimeout = 5 * time.Second
 
 // Options are what a Runner needs; all are required.
 type Options struct {
-	Libvirt   *libvirt.Conn
-	Dir       string // for the files of machines, which QEMU reads; made when first needed
-	RunDir    string // for sockets
-	TPMDir    string
-	Admit     func(socket string) error // lets QEMU connect
-	Dial      func(ctx context.Context, node string) (net.Conn, error)
-	Site      rpc.CallFunc
-	Advertise string
-	Boot      string // changes when this host starts
-	Optional  bool   // without libvirt the site does not hear of it
-	Logger    *slog.Logger
-	Now       func() time.Time
+	Hypervisor hypervisor.Hypervisor
+	Libvirt    *libvirt.Conn // only if Hypervisor is nil
+	Dir        string        // for the files of machines, which QEMU reads; made when first needed
+	RunDir     string        // for sockets
+	TPMDir     string
+	Admit      func(socket string) error // lets QEMU connect
+	Dial       func(ctx context.Context, node string) (net.Conn, error)
+	Site       rpc.CallFunc
+	Advertise  string
+	Boot       string // changes when this host starts
+	Optional   bool   // without a hypervisor the site does not hear of it
+	Logger     *slog.Logger
+	Now        func() time.Time
 }
 
 // Runner has the machines that are placed on this host. Its methods may be called concurrently.
 type Runner struct {
 	o          Options
+	backend    backend
 	machines   sync.Map // *machine, by Order.ID
 	networks   sync.Mutex
 	complaints complaint.Causes
@@ -60,6 +64,14 @@ var idForm = regexp.MustCompile(`^[A-Z2-7]{16}$`)
 // Open serves their disks again to the machines of an earlier life.
 func Open(o Options) *Runner {
 	r := &Runner{o: o}
+	switch h := o.Hypervisor.(type) {
+	case *proxmox.Conn:
+		r.backend = &proxmoxBackend{r: r, conn: h, volumes: volumeDir}
+	case *libvirt.Conn:
+		r.o.Libvirt, r.backend = h, libvirtBackend{r, h}
+	default:
+		r.o.Hypervisor, r.backend = o.Libvirt, libvirtBackend{r, o.Libvirt}
+	}
 	folders, _ := os.ReadDir(o.Dir) // Fit says what is wrong with it
 	for _, f := range folders {
 		if !idForm.MatchString(f.Name()) {
@@ -74,10 +86,10 @@ func Open(o Options) *Runner {
 		}
 		rec.ID = f.Name()
 		if m := r.hold(rec); err == nil {
-			err = m.listen()
+			err = m.serveDisks()
 		} else {
 			m.broken = &redoubt.Error{Op: "read the VM's record in", Object: r.dir(m.id), Err: err,
-				Hint: "on the runner, remove the VM with virsh destroy and virsh undefine, delete that directory and restart redoubtd; the VM is then started again"}
+				Hint: "on the runner, remove the VM with virsh destroy and virsh undefine (on Proxmox, qm stop and qm destroy), delete that directory and restart redoubtd; the VM is then started again"}
 			err = m.broken
 		}
 		r.complain(context.Background(), "cannot serve the disks of a VM on this runner", err)
@@ -87,7 +99,7 @@ func Open(o Options) *Runner {
 
 // hold returns the machine of a record, which it takes unless there is one.
 func (r *Runner) hold(rec record) *machine {
-	m := &machine{r: r, libvirt: r.o.Libvirt, id: rec.ID, group: rec.Group, network: rec.Network, record: rec}
+	m := &machine{r: r, virt: r.o.Hypervisor, id: rec.ID, group: rec.Group, network: rec.Network, record: rec}
 	m.router.follow(rec.Order)
 	held, _ := r.machines.LoadOrStore(m.id, m)
 	return held.(*machine)
@@ -184,7 +196,7 @@ func (r *Runner) Run(ctx context.Context) {
 		}
 		unused := r.o.Optional && len(hello.Holds) == 0
 		noNews := len(hello.Holds) == 0 && r.o.Now().Sub(heard) < helloIdle
-		if noNews || unused && !r.o.Libvirt.Present() {
+		if noNews || unused && !r.o.Hypervisor.Present() {
 			continue
 		}
 		var over []string

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/beevik/etree"
+
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 )
@@ -18,9 +20,16 @@ const reportProof Proof = "systemd"
 // maxReportOutput is how many bytes of the end of the guest's output are searched for a report.
 const maxReportOutput = 64 << 10
 
+// serverArguments are for QEMU. An LACP bond does not use a card of unknown speed.
+var serverArguments = []string{"-global", "virtio-net-device.speed=10000", "-global", "virtio-net-device.duplex=full"}
+
+func isServer(domain *etree.Element) bool {
+	return text(domain, "sysinfo/system/entry[@name='family']") == vm.ServerCopyFamily
+}
+
 // equipServer adds what the copy of a server needs beyond its definition.
 func (b *builder) equipServer() {
-	if text(b.home, "sysinfo/system/entry[@name='family']") != vm.ServerCopyFamily {
+	if !isServer(b.home) {
 		return
 	}
 	if b.readsReports() {
@@ -30,10 +39,10 @@ func (b *builder) equipServer() {
 		add(port, "log", "file", filepath.Join(b.dir, reportFile), "append", "off")
 		b.expect(port)
 	}
-	// An LACP bond does not use a card of unknown speed. libvirt has no setting for it.
+	// libvirt has no setting for these.
 	b.domain.CreateAttr("xmlns:qemu", "http://libvirt.org/schemas/domain/qemu/1.0")
 	arguments := add(b.domain, "qemu:commandline")
-	for _, value := range []string{"-global", "virtio-net-device.speed=10000", "-global", "virtio-net-device.duplex=full"} {
+	for _, value := range serverArguments {
 		add(arguments, "qemu:arg", "value", value)
 	}
 	b.expect(arguments)
@@ -50,10 +59,14 @@ func (b *builder) disconnectSpareMembers() {
 		link := [3]string{bond, attr(nic, "source", "network"), attr(nic, "source", "bridge")}
 		if bond != "" && connected[link] {
 			b.expect(add(nic, "link", "state", "down"))
-			b.leaveOut("network card %s is disconnected, because another member of the LACP bond %s is on the same network", attr(nic, "mac", "address"), bond)
+			b.noteSpareMember(attr(nic, "mac", "address"), bond)
 		}
 		connected[link] = true
 	}
+}
+
+func (f *Fit) noteSpareMember(mac, bond string) {
+	f.leaveOut("network card %s is disconnected, because another member of the LACP bond %s is on the same network", mac, bond)
 }
 
 // readsReports reports whether the guest sends boot reports, and can have the port for them.
