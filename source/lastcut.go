@@ -62,7 +62,7 @@ func (k *capturedKind) readAhead(ctx context.Context, job uint64) (done bool, er
 		return done, nil
 	}
 	return done, &redoubt.Error{Op: "shut down the VM of group", Object: string(k.cfg.Name), Err: err,
-		Hint: "wait for that job, or end it with virsh domjobabort or virsh blockjob --abort; then repeat the failover"}
+		Hint: "wait for that job, or end it (libvirt: virsh domjobabort or virsh blockjob --abort; Proxmox: stop its task); then repeat the failover"}
 }
 
 func (k *capturedKind) readLastWrites(ctx context.Context, job uint64) (done bool, err error) {

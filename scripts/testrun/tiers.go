@@ -397,6 +397,15 @@ var tiers = []*group{
 		},
 		code: withLibvirt("internal/vm/snapshot/", "internal/vm/storage/", "internal/base/imagewatch/", "internal/base/sysfs/"),
 	},
+	// Cuts of a QEMU that has the block graph of a Proxmox VM.
+	{
+		tier: platform,
+		tests: map[string]string{
+			"internal/vm/snapshot": `TestProxmoxCuts TestProxmoxCutsAreExact TestProxmoxCutsGiveWay TestProxmoxCutsOfAStoppedVM
+				TestProxmoxCutsRefuseUnknownGraphs TestProxmoxCutsSurviveCrashes TestProxmoxGuestOutlastsScratchSpace`,
+		},
+		code: []string{"internal/vm/snapshot/", "internal/vm/storage/", "internal/vm/proxmox/", "internal/disk/nbdclient/"},
+	},
 	// A protected VM at its host.
 	{
 		tier: platform,

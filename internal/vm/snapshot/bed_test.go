@@ -24,22 +24,38 @@ const diskSize = 16 << 20
 
 func TestMain(m *testing.M) {
 	guard := flag.String(GuardFlag, "", "run as the guard")
-	if flag.Parse(); flag.NArg() == 5 {
+	holder := flag.String(HolderFlag, "", "run as a holder")
+	var err error
+	switch flag.Parse(); {
+	case flag.NArg() == 5:
 		cutOnce(flag.Arg(0), flag.Arg(1), flag.Arg(2), flag.Arg(3), flag.Arg(4))
-	} else if *guard == "" {
+	case flag.NArg() == 3:
+		err = cutProxmoxOnce(flag.Arg(0), flag.Arg(1), flag.Arg(2))
+	case *guard != "":
+		err = Guard(*guard, slog.Default())
+	case *holder != "":
+		err = Hold(*holder, slog.Default())
+	default:
 		m.Run()
-	} else if err := Guard(*guard, slog.Default()); err != nil {
-		panic(err)
 	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+// checker examines the cuts of either hypervisor.
+type checker struct {
+	*testing.T
+	names []string // of the disks
 }
 
 // bed is a domain that needs no guest, because QEMU's monitor writes through its devices.
 type bed struct {
-	*testing.T
+	checker
 	*virt.Host
-	m     *Machine
-	vm    string
-	names []string
+	m  *Machine
+	vm string
 }
 
 func onBothVersions(t *testing.T, test func(*testing.T, *virt.Host)) {
@@ -59,7 +75,7 @@ func newBed(t *testing.T, h *virt.Host, disks ...virt.Disk) *bed {
 
 func newBedWith(t *testing.T, h *virt.Host, d virt.Domain) *bed {
 	d.Name = filepath.Base(h.Dir)
-	b := &bed{T: t, Host: h, vm: d.Name}
+	b := &bed{checker: checker{T: t}, Host: h, vm: d.Name}
 	h.Define(d)
 	for i := range d.Disks {
 		b.names = append(b.names, fmt.Sprintf("vd%c", 'a'+i))
@@ -79,7 +95,7 @@ func localDisks(h *virt.Host) []virt.Disk {
 	return []virt.Disk{top, h.NewDisk("raw", "raw", diskSize), h.NewLoopDisk("loop", diskSize)}
 }
 
-func (b *bed) must(err error) {
+func (b *checker) must(err error) {
 	b.Helper()
 	if err != nil {
 		b.Fatal(err)
@@ -121,7 +137,7 @@ func (b *bed) cut(since string) capture.Cut {
 }
 
 // finish checks and closes a cut, and returns its ID.
-func (b *bed) finish(c capture.Cut) string {
+func (b *checker) finish(c capture.Cut) string {
 	b.Helper()
 	b.must(c.Check())
 	b.must(c.Close())
@@ -144,7 +160,7 @@ func (b *bed) wantUnchanged(since string, want bool) {
 	}
 }
 
-func (b *bed) wantChanges(c capture.Cut, wantKnown bool, want ...redoubt.Extent) capture.Cut {
+func (b *checker) wantChanges(c capture.Cut, wantKnown bool, want ...redoubt.Extent) capture.Cut {
 	b.Helper()
 	for _, name := range b.names {
 		var got []redoubt.Extent
@@ -156,7 +172,7 @@ func (b *bed) wantChanges(c capture.Cut, wantKnown bool, want ...redoubt.Extent)
 	return c
 }
 
-func (b *bed) wantData(c capture.Cut, e redoubt.Extent, fill byte) {
+func (b *checker) wantData(c capture.Cut, e redoubt.Extent, fill byte) {
 	b.Helper()
 	for _, name := range b.names {
 		p := make([]byte, e.Len)

@@ -33,9 +33,6 @@ const (
 	viewPrefix    = ownPrefix + "view-"
 	filterPrefix  = ownPrefix + "filter-"
 	scratchPrefix = ownPrefix + "scratch-"
-
-	// copySeconds is how long a guest's write waits for the copy to the scratch file.
-	copySeconds = 2
 )
 
 type child struct {
@@ -202,7 +199,7 @@ func (h *holder) addFilter(m monitor, key string, image *node) error {
 	}
 	crashpoint.Here("proxmox.scratch")
 	return m.QMP("blockdev-add", object{"driver": "copy-before-write", "node-name": filterPrefix + key, "file": image.Name, "target": scratchPrefix + key,
-		"on-cbw-error": "break-snapshot", "cbw-timeout": copySeconds, "discard": "unmap"}, nil)
+		"on-cbw-error": "break-snapshot", "cbw-timeout": max(1, int(h.Proxmox.Limit.Seconds()/3)), "discard": "unmap"}, nil)
 }
 
 // createUnnamed returns a sparse file that has no name, so that no crash leaves its data behind.

@@ -47,7 +47,8 @@ import (
 const HolderFlag = "proxmox-cut"
 
 const (
-	// holdLimit is when a holder ends its cut. Ending it may take half as long again.
+	// holdLimit is when a holder ends its cut. Ending it may take half as long again. A guest's write
+	// waits for its copy to the scratch file for at most a third of it.
 	holdLimit = 6 * time.Second
 	// waiterGrace is how long the daemon may still read while another program waits.
 	waiterGrace = 300 * time.Millisecond
@@ -108,17 +109,13 @@ func (a *answer) err() error {
 	if a.Error == "" {
 		return nil
 	}
-	var is []error
+	is := []error{&redoubt.Error{Hint: a.Hint}}
 	for condition, flag := range a.conditions() {
 		if *flag {
 			is = append(is, condition)
 		}
 	}
-	err := redoubt.NewRemoteError(a.Error, is...)
-	if a.Hint == "" {
-		return err
-	}
-	return &redoubt.Error{Op: "take a snapshot", Err: err, Hint: a.Hint}
+	return redoubt.NewRemoteError(a.Error, is...)
 }
 
 // holder is the state of the process that holds a cut.

@@ -69,6 +69,11 @@ func (b *bed) startWithMonitor() func(command string, arguments object) error {
 	b.DefineXML(strings.Replace(b.Virsh("dumpxml", b.vm), "</domain>", `<commandline xmlns='http://libvirt.org/schemas/domain/qemu/1.0'>
 		<arg value='-qmp'/><arg value='unix:`+socket+`,server=on,wait=off'/></commandline></domain>`, 1))
 	b.start()
+	return b.dialMonitor(socket)
+}
+
+// dialMonitor keeps a connection to a QMP socket until the test ends.
+func (b *checker) dialMonitor(socket string) func(command string, arguments object) error {
 	conn, err := net.Dial("unix", socket)
 	b.must(err)
 	b.Cleanup(func() { conn.Close() })

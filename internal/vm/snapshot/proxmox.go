@@ -68,6 +68,8 @@ func checkNoOperation(conn *proxmox.Conn, vmid string) error {
 	err := conn.Busy(vmid)
 	if errors.Is(err, proxmox.ErrLocked) {
 		return redoubt.NewRemoteError(err.Error(), err, capture.ErrBusy, capture.ErrOtherJob)
+	} else if errors.Is(err, redoubt.ErrNotFound) {
+		return errNotHere
 	}
 	return err
 }
