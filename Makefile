@@ -78,6 +78,10 @@ test-system: ## run tests with real NBD clients, namespaces, mounts and crashes;
 test-platform: deps ## run tests with libvirt, a booted Debian, the packages and a browser (root)
 	@$(TESTRUN) platform
 
+.PHONY: test-proxmox
+test-proxmox: ## run tests on this Proxmox VE node, with VM IDs from 990000; see docs/internals/testing.md (root)
+	@$(TESTRUN) proxmox
+
 .PHONY: test-all
 test-all: deps ## before a release, run every test at full size, with race detection, deliberate bugs and fuzzing (root)
 	@$(TESTRUN) all

@@ -18,7 +18,7 @@ declare -A platform=(
 	[qemu-system-x86_64]=qemu-system-x86 [chromium]=chromium [npm]=npm
 	[mmdebstrap]=mmdebstrap [systemd-nspawn]=systemd-container [rpm]=rpm [ansible-lint]=ansible-lint
 	[libvirtd]=libvirt-daemon-system [virsh]=libvirt-clients [dnsmasq]=dnsmasq-base [/usr/share/OVMF/OVMF_CODE_4M.fd]=ovmf
-	[virt-install]=virtinst [swtpm_setup]=swtpm-tools [xorrisofs]=xorriso [mcopy]=mtools [gcc]=gcc [cryptsetup]=cryptsetup-bin
+	[virt-install]=virtinst [swtpm_setup]=swtpm-tools [xorrisofs]=xorriso [mcopy]=mtools [gcc]=gcc [socat]=socat [cryptsetup]=cryptsetup-bin
 	[guestfish]=libguestfs-tools [/usr/lib/x86_64-linux-gnu/guestfs/supermin.d/packages-xfs]=libguestfs-xfs
 	[mkfs.ntfs]=ntfs-3g [mkfs.vfat]=dosfstools [vgcreate]=lvm2 [depmod]=kmod [pgrep]=procps [zstd]=zstd [ar]=binutils
 	[ceph-mon]=ceph-mon [ceph-osd]=ceph-osd [/usr/lib/x86_64-linux-gnu/qemu/block-rbd.so]=qemu-block-extra [virtnbdbackup]=virtnbdbackup

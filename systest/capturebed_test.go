@@ -35,13 +35,14 @@ type captureHost struct {
 // captureBed is a cluster of enrolled hosts, and a secondary site of one node that also runs VMs.
 type captureBed struct {
 	*bed
-	hosts  []captureHost
-	at     captureHost // where the VM runs, or ran last
-	node   captureHost
-	ceph   *virt.Ceph
-	images []virt.Disk
-	data   []*dataDisk
-	sent   atomic.Int64 // bytes that the node has received since the count was last reset
+	hosts     []captureHost
+	at        captureHost // where the VM runs, or ran last
+	node      captureHost
+	ceph      *virt.Ceph
+	images    []virt.Disk
+	data      []*dataDisk
+	diskNames []string     // of the two disks with the ledger
+	sent      atomic.Int64 // bytes that the node has received since the count was last reset
 	captureModel
 }
 
@@ -53,7 +54,7 @@ func newCaptureBed(t *testing.T, hosts int, o virt.Options) *captureBed {
 // newCaptureBedWith is newCaptureBed with the programs in bin.
 func newCaptureBedWith(t *testing.T, bin string, hosts int, o virt.Options) *captureBed {
 	t.Helper()
-	b := &captureBed{bed: &bed{T: t, ctx: t.Context()}}
+	b := &captureBed{bed: &bed{T: t, ctx: t.Context()}, diskNames: capturedDisks}
 	b.node.Host = virt.NewHostWith(t, o)
 	o.SharedLoopback = true
 	// The site only lays out folders and addresses. Enrolment decides the roles.

@@ -127,7 +127,7 @@ func (b *captureBed) awaitPoint() {
 // checkPoint checks that a point is one state of both disks, and not older than its time says.
 func (b *captureBed) checkPoint(p *adminv1.Point) {
 	b.Helper()
-	entries := b.checkDisks("point "+pointPosition(p).String(), b.readPoint(p, "vda"), b.readPoint(p, "vdb"))
+	entries := b.checkDisks("point "+pointPosition(p).String(), b.readPoint(p, b.diskNames[0]), b.readPoint(p, b.diskNames[1]))
 	for _, r := range b.reports {
 		if r.by.Before(p.Time.AsTime()) && !hasEntry(entries, r.Entry) {
 			b.Fatalf("point %s of %s has %d entries, and lacks %+v, which was acknowledged by %s", pointPosition(p), p.Time.AsTime(), len(entries), r.Entry, r.by)

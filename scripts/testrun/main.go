@@ -1,7 +1,7 @@
 // Command testrun runs the tests of one or more tiers, and is what "make test" and its
 // siblings call.
 //
-//	go run ./scripts/testrun [flags] unit|system|platform|broken|long|race|changed|all...
+//	go run ./scripts/testrun [flags] unit|system|platform|broken|long|proxmox|race|changed|all...
 //
 // It compiles each test binary and the two programs once, and then runs every
 // top-level test in a process of its own, as many at a time as keep the cores
@@ -63,7 +63,7 @@ func main() {
 	flag.StringVar(&o.results, "results", "", "append the results to this `file`, and leave out the tests that have passed there")
 	flag.BoolVar(&o.passed, "passed", false, "print the content of "+passedFile+" if all tests have passed in -results, and run none")
 	flag.Usage = func() {
-		log.Print("usage: testrun [flags] unit|system|platform|broken|long|race|changed|all...")
+		log.Print("usage: testrun [flags] unit|system|platform|broken|long|proxmox|race|changed|all...")
 		flag.PrintDefaults()
 	}
 	flag.Parse()

@@ -101,12 +101,12 @@ func selectJobs(tests []*test, targets []string, full bool) ([]job, error) {
 	}
 	for _, target := range targets {
 		switch target {
-		case "unit", "system", "platform", "broken", "long":
+		case "unit", "system", "platform", "broken", "long", "proxmox":
 			add(false, func(t *test) bool { return t.group.tier == tier(target) })
 		case "race":
 			add(true, func(t *test) bool { return runsUnderRace(t) && !slices.Contains(raceSlow, t.name) })
 		case "all":
-			add(false, func(*test) bool { return true })
+			add(false, func(t *test) bool { return t.group.tier != proxmox })
 			add(true, runsUnderRace)
 		case "changed":
 			c, err := currentChange(".")

@@ -8,7 +8,7 @@ const (
 	systemTests = "systest"
 )
 
-// tier decides when a test runs. Each test is in exactly one, and "make test-all" runs them all.
+// tier decides when a test runs. Each test is in exactly one, and "make test-all" runs all but those for Proxmox.
 type tier string
 
 const (
@@ -17,6 +17,7 @@ const (
 	platform tier = "platform" // make test-platform; CI runs those whose code changed
 	broken   tier = "broken"   // CI runs those whose file changed
 	long     tier = "long"     // only make test-all
+	proxmox  tier = "proxmox"  // only make test-proxmox: needs a real Proxmox VE node
 )
 
 // group is tests of one tier that run in the same way.
@@ -447,6 +448,23 @@ var tiers = []*group{
 			"internal/vm/storage/", "internal/daemon/groups/follow", "internal/base/imagewatch/", "internal/disk/trust/", "systest/capture",
 		},
 	},
+	// Protection and recovery on a simulated Proxmox node.
+	{
+		tier:  platform,
+		tests: map[string]string{"systest": `TestProxmoxPlanned TestProxmoxPoints TestProxmoxUnplanned`},
+		code: []string{
+			"internal/vm/proxmox/", "internal/vm/hypervisor/", "internal/vm/snapshot/", "internal/vm/runner/qm", "internal/vm/home/",
+			"internal/vm/move/gate", "systest/proxmox", "systest/virt/proxmox", "systest/virt/qm/",
+		},
+		timeout: 30 * time.Minute,
+	},
+	// The same on a real node.
+	{
+		tier:    proxmox,
+		tests:   map[string]string{"systest": `TestRealProxmoxPlanned TestRealProxmoxPoints TestRealProxmoxServer TestRealProxmoxUnplanned`},
+		args:    []string{"-capture.every", "-capture.points=100"},
+		timeout: 120 * time.Minute,
+	},
 	// A guest with a database, on production disks that depend on the site's network.
 	{
 		tier:  platform,
@@ -670,7 +688,7 @@ var tiers = []*group{
 	// Faults, failovers and failbacks of a whole server.
 	{
 		tier:    long,
-		tests:   map[string]string{"systest": `TestServerBenchmark TestServerCopyBoots TestServerManagedFromTheSite TestServerPlannedFailover TestServerReboots TestServerStaysProtected TestServerUnplannedFailover`},
+		tests:   map[string]string{"systest": `TestProxmoxServer TestServerBenchmark TestServerCopyBoots TestServerManagedFromTheSite TestServerPlannedFailover TestServerReboots TestServerStaysProtected TestServerUnplannedFailover`},
 		timeout: 60 * time.Minute,
 	},
 	// Two failbacks of a VMware guest, through a simulated vCenter.

@@ -85,7 +85,12 @@ func (h *Host) agent(domain, command string, arguments map[string]any, result an
 	if err != nil {
 		return err
 	}
-	out, err := h.Try("qemu-agent-command", domain, "--timeout", "60", string(request))
+	var out string
+	if h.askAgent != nil {
+		out, err = h.askAgent(string(request))
+	} else {
+		out, err = h.Try("qemu-agent-command", domain, "--timeout", "60", string(request))
+	}
 	if err != nil {
 		return err
 	}

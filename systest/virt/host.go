@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -30,6 +31,10 @@ type Host struct {
 	options  Options
 	holder   string // the process that has the namespaces
 	libvirtd *exec.Cmd
+
+	// Only a Proxmox node has these.
+	askAgent func(request string) (reply string, _ error)
+	ssh      []string // begins a command line, if the node is another computer
 }
 
 // Options select the hypervisor of a host. The zero value is the installed libvirt, with emulation.
@@ -52,17 +57,20 @@ func NewHost(t testing.TB) *Host {
 func NewHostWith(t testing.TB, o Options) *Host {
 	t.Helper()
 	Require(t)
-	h := &Host{t: t, options: o}
-	var err error
-	h.Dir, err = os.MkdirTemp("", "hv")
-	h.must(err)
-	t.Cleanup(func() { os.RemoveAll(h.Dir) })
-	h.must(os.Chmod(h.Dir, 0o755))
-	h.Socket = filepath.Join(h.Dir, "libvirt-sock")
+	h := newHost(t)
+	h.options, h.Socket = o, filepath.Join(h.Dir, "libvirt-sock")
 	h.hold(o)
 	h.StartLibvirtd()
 	t.Cleanup(h.KillLibvirtd)
 	return h
+}
+
+func newHost(t testing.TB) *Host {
+	dir, err := os.MkdirTemp("", "hv")
+	must(t, err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	must(t, os.Chmod(dir, 0o755))
+	return &Host{t: t, Dir: dir}
 }
 
 // Require skips the test unless it can start hosts, and the named tools are installed.
@@ -134,6 +142,13 @@ func (h *Host) In() []string { return []string{"nsenter", "--target", h.holder, 
 
 // Command runs a program with the host's folders and network.
 func (h *Host) Command(ctx context.Context, argv ...string) *exec.Cmd {
+	if h.ssh != nil {
+		words := slices.Clone(h.ssh)
+		for _, word := range argv {
+			words = append(words, "'"+strings.ReplaceAll(word, "'", `'\''`)+"'")
+		}
+		return exec.CommandContext(ctx, words[0], words[1:]...)
+	}
 	argv = append(append(h.In(), "--net"), argv...)
 	return exec.CommandContext(ctx, argv[0], argv[1:]...)
 }

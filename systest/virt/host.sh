@@ -7,7 +7,8 @@ set -eu
 cd "$1"
 mount -t tmpfs -o mode=755 run /run
 if [ -n "$3" ]; then
-	mount -t overlay -o "ro,lowerdir=$3/usr:/usr" packages /usr
+	mkdir -p usr # for further files of the test
+	mount -t overlay -o "ro,lowerdir=$1/usr:$3/usr:/usr" packages /usr
 	for modules in "$3"/usr/lib/*/libvirt "$3"/usr/lib/*/qemu; do # hide those of the installed version
 		mount --bind -o ro "$modules" "${modules#"$3"}"
 	done

@@ -19,14 +19,27 @@ type TPM struct {
 // TPM starts swtpm on a copy of a domain's TPM state, and queries it.
 func (h *Host) TPM(domain string) TPM {
 	h.t.Helper()
-	const readPublic, readClock, endorsementKey = 0x173, 0x181, 0x81010001
 	dir := h.t.TempDir()
 	h.Run("cp", filepath.Join("/var/lib/libvirt/swtpm", h.Virsh("domuuid", domain), "tpm2/tpm2-00.permall"), dir)
+	return h.queryTPM(domain, "dir="+dir)
+}
+
+// TPM is Host.TPM for the first VM.
+func (p *Proxmox) TPM() TPM {
+	p.t.Helper()
+	state := filepath.Join(p.t.TempDir(), "state")
+	p.Run("qemu-img", "convert", "-U", "-f", "raw", p.Volume("tpmstate0"), state)
+	return p.queryTPM(p.ID(0), "backend-uri=file://"+state)
+}
+
+func (h *Host) queryTPM(domain, state string) TPM {
+	h.t.Helper()
+	const readPublic, readClock, endorsementKey = 0x173, 0x181, 0x81010001
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	h.must(err)
 	ours, theirs := os.NewFile(uintptr(fds[0]), "tpm"), os.NewFile(uintptr(fds[1]), "tpm")
 	defer ours.Close()
-	swtpm := exec.CommandContext(h.t.Context(), "swtpm", "socket", "--tpm2", "--fd", "3", "--tpmstate", "dir="+dir, "--flags", "not-need-init,startup-clear")
+	swtpm := exec.CommandContext(h.t.Context(), "swtpm", "socket", "--tpm2", "--fd", "3", "--tpmstate", state, "--flags", "not-need-init,startup-clear")
 	swtpm.ExtraFiles = []*os.File{theirs}
 	h.must(swtpm.Start())
 	h.must(theirs.Close())
