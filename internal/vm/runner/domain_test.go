@@ -124,7 +124,8 @@ func FuzzBuild(f *testing.F) {
 
 func TestMappingRefusesNonsense(t *testing.T) {
 	for _, s := range []string{"netw.a=b", "network=b", "network.a=bridge:", "path.a=/b", "emulator=qemu", "type=xen", "memory=4096", "cpus=0", "ready=port:0", "ready=port:70000",
-		"ready=port:127.0.0.1:22", "ready=serial:", "ready=agent:x", "ready.limit=soon", "test.subnet=10.0.0.0/24", "test.subnet=10.0.0.255/24", "cpu.*=a\nb", "hyperv.evmc=off", "hyperv.evmcs=on"} {
+		"ready=port:127.0.0.1:22", "ready=serial:", "ready=agent:x", "ready.limit=soon", "test.subnet=10.0.0.0/24", "test.subnet=10.0.0.255/24", "cpu.*=a\nb", "hyperv.evmc=off", "hyperv.evmcs=on",
+		"vmid=99", "test.vmid=+100", "vlan.10=0", "vlan.10=4095", "vlan=1"} {
 		if key, value, _ := strings.Cut(s, "="); (Mapping{key: value}).Check() == nil {
 			t.Errorf("%q is taken", s)
 		}

@@ -156,7 +156,7 @@ func (p *proxmoxBackend) reserveID(b *qmBuilder, earlier string) (string, error)
 	}
 	if id := b.fixedID(); id != "" {
 		if !reserve(id) {
-			return "", &redoubt.Error{Op: "create the VM with the ID", Object: id, Err: redoubt.ErrExist, Hint: "choose a free ID with " + mapCommand("vmid", "ID") + " --group " + b.Group}
+			return "", &redoubt.Error{Op: "create the VM with the ID", Object: id, Err: redoubt.ErrExists, Hint: "choose a free ID with " + mapCommand("vmid", "ID") + " --group " + b.Group}
 		}
 		return id, nil
 	}
@@ -258,10 +258,9 @@ func (p *proxmoxBackend) undefine(ctx context.Context, m *machine) error {
 // volume on another storage.
 func ownKeys(c proxmox.Config, orderID string) (keys []string, foreign bool) {
 	for _, key := range slices.Sorted(maps.Keys(c)) {
-		isVolume := driveKey.MatchString(key) || key == efiDrive || key == tpmDrive || strings.HasPrefix(key, "unused")
 		if strings.Contains(c[key], orderID) || strings.HasPrefix(key, "net") {
 			keys = append(keys, key)
-		} else if isVolume && !strings.Contains(c[key], "media=cdrom") {
+		} else if isDrive(key) && !strings.Contains(c[key], "media=cdrom") {
 			foreign = true
 		}
 	}

@@ -47,7 +47,7 @@ type qmBuilder struct {
 }
 
 var (
-	driveKey   = whole(`(ide|sata|scsi|virtio)\d+`)
+	isDrive    = whole(`(ide|sata|scsi|virtio|efidisk|tpmstate|unused)\d+`).MatchString
 	bridgeForm = whole(`[\w.-]{1,32}`)
 	notInName  = regexp.MustCompile(`[^A-Za-z0-9]+`)
 	dnsName    = whole(`[A-Za-z0-9]+((-+|\.)[A-Za-z0-9]+)*`)
@@ -70,7 +70,7 @@ func (b *qmBuilder) build() (err error) {
 	for _, key := range slices.Sorted(maps.Keys(b.home)) {
 		switch p := b.sift(key, b.home[key]); {
 		case p == nil:
-		case driveKey.MatchString(key), key == efiDrive, key == tpmDrive:
+		case isDrive(key):
 			b.drive(key, p)
 		case strings.HasPrefix(key, "net"):
 			b.card(key, p)
