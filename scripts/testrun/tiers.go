@@ -465,6 +465,12 @@ var tiers = []*group{
 		args:    []string{"-capture.every", "-capture.points=100"},
 		timeout: 120 * time.Minute,
 	},
+	// What a real qm makes of a runner's configurations and volumes.
+	{
+		tier:    proxmox,
+		tests:   map[string]string{"internal/vm/runner": `TestRealProxmoxIsolatesTests TestRealProxmoxKeepsACopyRunning`},
+		timeout: 30 * time.Minute,
+	},
 	// A guest with a database, on production disks that depend on the site's network.
 	{
 		tier:  platform,
