@@ -135,6 +135,7 @@ type HostInventory struct {
 	Server *InventoryMachine `protobuf:"bytes,9,opt,name=server,proto3" json:"server,omitempty"`
 	// Why the host refuses to release VMs, as a hint on how to allow it. Empty: it does not.
 	ManageHint    string `protobuf:"bytes,10,opt,name=manage_hint,json=manageHint,proto3" json:"manage_hint,omitempty"`
+	Hypervisor    string `protobuf:"bytes,11,opt,name=hypervisor,proto3" json:"hypervisor,omitempty"` // "proxmox", which has only snapshot capture; empty: libvirt
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -239,10 +240,17 @@ func (x *HostInventory) GetManageHint() string {
 	return ""
 }
 
-// InventoryMachine is a libvirt domain, or a whole server.
+func (x *HostInventory) GetHypervisor() string {
+	if x != nil {
+		return x.Hypervisor
+	}
+	return ""
+}
+
+// InventoryMachine is a libvirt domain, a Proxmox VM or a whole server.
 type InventoryMachine struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`   // of a Proxmox VM: its VMID
 	State string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"` // "running", "paused", "stalled" (paused by an I/O error) or "off"
 	// "unprotected": ProtectMachine can protect it.
 	// "blocked": it cannot be protected as it is; see problem and hint. If only some disks are at
@@ -271,8 +279,12 @@ type InventoryMachine struct {
 	Warnings         []string         `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`                                          // of the latest ProtectMachine, until the host's daemon restarts
 	Capture          string           `protobuf:"bytes,11,opt,name=capture,proto3" json:"capture,omitempty"`                                            // "continuous" or "snapshot"; empty if it has no group
 	SnapshotPossible bool             `protobuf:"varint,12,opt,name=snapshot_possible,json=snapshotPossible,proto3" json:"snapshot_possible,omitempty"` // it has no group, and snapshot capture can protect it, even if it is "blocked"
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Only a Proxmox VM has the following.
+	Title         string   `protobuf:"bytes,13,opt,name=title,proto3" json:"title,omitempty"` // its name in Proxmox
+	Pool          string   `protobuf:"bytes,14,opt,name=pool,proto3" json:"pool,omitempty"`
+	Tags          []string `protobuf:"bytes,15,rep,name=tags,proto3" json:"tags,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *InventoryMachine) Reset() {
@@ -389,7 +401,28 @@ func (x *InventoryMachine) GetSnapshotPossible() bool {
 	return false
 }
 
-// InventoryDisk is a disk of a libvirt domain.
+func (x *InventoryMachine) GetTitle() string {
+	if x != nil {
+		return x.Title
+	}
+	return ""
+}
+
+func (x *InventoryMachine) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *InventoryMachine) GetTags() []string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
+}
+
+// InventoryDisk is a disk of a VM.
 type InventoryDisk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"` // in the domain, such as vda
@@ -469,7 +502,7 @@ func (x *InventoryDisk) GetProblem() string {
 type ProtectMachineRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Host    string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`                                                                               // may be empty when the host itself is asked
-	Name    string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                                                               // of the libvirt domain
+	Name    string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                                                               // of the libvirt domain, or the VMID of a Proxmox VM
 	Group   string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`                                                                             // empty: named after the machine
 	Exclude []string               `protobuf:"bytes,4,rep,name=exclude,proto3" json:"exclude,omitempty"`                                                                         // targets of disks to leave unprotected; empty: as before; "none": no disk
 	Labels  map[string]string      `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // of a new group
@@ -607,7 +640,7 @@ func (x *ProtectMachineRequest) GetNoFix() bool {
 type ReleaseMachineRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Host          string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`                    // may be empty when the host itself is asked
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                    // of the libvirt domain; empty with server
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                    // as in ProtectMachineRequest; empty with server
 	Server        bool                   `protobuf:"varint,3,opt,name=server,proto3" json:"server,omitempty"`               // release the host itself, as "redoubt server release" does
 	DryRun        bool                   `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"` // change nothing, and return the notes and warnings
 	Cancel        bool                   `protobuf:"varint,5,opt,name=cancel,proto3" json:"cancel,omitempty"`               // as in ProtectMachineRequest
@@ -750,7 +783,7 @@ const file_admin_v1_inventory_proto_rawDesc = "" +
 	"\x13ListMachinesRequest\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\"M\n" +
 	"\x14ListMachinesResponse\x125\n" +
-	"\x05hosts\x18\x01 \x03(\v2\x1f.redoubt.admin.v1.HostInventoryR\x05hosts\"\xf7\x02\n" +
+	"\x05hosts\x18\x01 \x03(\v2\x1f.redoubt.admin.v1.HostInventoryR\x05hosts\"\x97\x03\n" +
 	"\rHostInventory\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x18\n" +
@@ -764,7 +797,10 @@ const file_admin_v1_inventory_proto_rawDesc = "" +
 	"\x06server\x18\t \x01(\v2\".redoubt.admin.v1.InventoryMachineR\x06server\x12\x1f\n" +
 	"\vmanage_hint\x18\n" +
 	" \x01(\tR\n" +
-	"manageHint\"\xfa\x02\n" +
+	"manageHint\x12\x1e\n" +
+	"\n" +
+	"hypervisor\x18\v \x01(\tR\n" +
+	"hypervisor\"\xb8\x03\n" +
 	"\x10InventoryMachine\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x1e\n" +
@@ -782,7 +818,10 @@ const file_admin_v1_inventory_proto_rawDesc = "" +
 	"\bwarnings\x18\n" +
 	" \x03(\tR\bwarnings\x12\x18\n" +
 	"\acapture\x18\v \x01(\tR\acapture\x12+\n" +
-	"\x11snapshot_possible\x18\f \x01(\bR\x10snapshotPossible\"\x93\x01\n" +
+	"\x11snapshot_possible\x18\f \x01(\bR\x10snapshotPossible\x12\x14\n" +
+	"\x05title\x18\r \x01(\tR\x05title\x12\x12\n" +
+	"\x04pool\x18\x0e \x01(\tR\x04pool\x12\x12\n" +
+	"\x04tags\x18\x0f \x03(\tR\x04tags\"\x93\x01\n" +
 	"\rInventoryDisk\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x1c\n" +

@@ -27,7 +27,7 @@ const (
 // Machine is the virtual machine whose disks a group holds.
 type Machine struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // of the libvirt domain; empty: not known here
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // of the libvirt domain, or the VMID of a Proxmox VM; empty: not known here
 	// "running", "paused", "stalled" (paused by an I/O error), "off", "starting", "stopping",
 	// "moving" (its disks are being moved), "missing" (the host has no such domain), "unknown".
 	State    string         `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
@@ -44,7 +44,8 @@ type Machine struct {
 	// What kind of problem it is: "half-merged", "stale-overlays" or "other". Only its host reports
 	// this, and version 0.3.0 does not.
 	ProblemKind   string `protobuf:"bytes,23,opt,name=problem_kind,json=problemKind,proto3" json:"problem_kind,omitempty"`
-	Server        bool   `protobuf:"varint,24,opt,name=server,proto3" json:"server,omitempty"` // the machine is the protected host itself, and not one of its VMs
+	Server        bool   `protobuf:"varint,24,opt,name=server,proto3" json:"server,omitempty"`        // the machine is the protected host itself, and not one of its VMs
+	Hypervisor    string `protobuf:"bytes,25,opt,name=hypervisor,proto3" json:"hypervisor,omitempty"` // as in HostInventory; only its host reports this
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -168,6 +169,13 @@ func (x *Machine) GetServer() bool {
 		return x.Server
 	}
 	return false
+}
+
+func (x *Machine) GetHypervisor() string {
+	if x != nil {
+		return x.Hypervisor
+	}
+	return ""
 }
 
 // Capture describes the snapshots of a machine that keeps its own disks. The group's lag is the age
@@ -752,7 +760,7 @@ var File_admin_v1_machine_proto protoreflect.FileDescriptor
 
 const file_admin_v1_machine_proto_rawDesc = "" +
 	"\n" +
-	"\x16admin/v1/machine.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xfb\x02\n" +
+	"\x16admin/v1/machine.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9b\x03\n" +
 	"\aMachine\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x12\n" +
@@ -766,7 +774,10 @@ const file_admin_v1_machine_proto_rawDesc = "" +
 	"\robstacle_hint\x18\x15 \x01(\tR\fobstacleHint\x12!\n" +
 	"\fstart_failed\x18\x16 \x01(\bR\vstartFailed\x12!\n" +
 	"\fproblem_kind\x18\x17 \x01(\tR\vproblemKind\x12\x16\n" +
-	"\x06server\x18\x18 \x01(\bR\x06server\"\x9a\x03\n" +
+	"\x06server\x18\x18 \x01(\bR\x06server\x12\x1e\n" +
+	"\n" +
+	"hypervisor\x18\x19 \x01(\tR\n" +
+	"hypervisor\"\x9a\x03\n" +
 	"\aCapture\x12)\n" +
 	"\x10interval_seconds\x18\x01 \x01(\x01R\x0fintervalSeconds\x12?\n" +
 	"\rnewest_stored\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\fnewestStored\x12\x18\n" +

@@ -30,7 +30,7 @@ type Placement struct {
 	Export string                 `protobuf:"bytes,1,opt,name=export,proto3" json:"export,omitempty"` // Export.id
 	Kind   string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`     // Export.kind
 	Runner string                 `protobuf:"bytes,3,opt,name=runner,proto3" json:"runner,omitempty"` // empty: none is chosen yet
-	Domain string                 `protobuf:"bytes,4,opt,name=domain,proto3" json:"domain,omitempty"` // its name in libvirt there
+	Domain string                 `protobuf:"bytes,4,opt,name=domain,proto3" json:"domain,omitempty"` // its name in libvirt there, or its VMID in Proxmox
 	// "starting", "failed" (tried again), "booting", "ready", "unproven" (it runs, and its
 	// boot has failed or the proof did not come in time), "paused", "off", "crashed" or "unreachable"
 	State         string               `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`
