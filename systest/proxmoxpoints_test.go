@@ -1,0 +1,122 @@
+package systest
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redoubt-dr/redoubt/systest/virt"
+	"github.com/redoubt-dr/redoubt/systest/virt/ledger"
+)
+
+func TestProxmoxPoints(t *testing.T)     { proxmoxPoints(t, virt.NewProxmox(t), 3) }
+func TestRealProxmoxPoints(t *testing.T) { proxmoxPoints(t, virt.RealProxmox(t), *capturePoints) }
+
+// proxmoxPoints checks that points are exact prefixes of a guest's writes to two disks, while an
+// administrator works with the VM. None of the administrator's commands may fail.
+func proxmoxPoints(t *testing.T, p *virt.Proxmox, points int) {
+	b := newProxmoxBed(t, p)
+	options := []string{"--agent", "1", "--args", p.LedgerGuest()}
+	for i, format := range []string{"qcow2", "raw"} {
+		content := make([]byte, capturedSize)
+		rand.Read(content[ledger.Size:])
+		b.ballast = append(b.ballast, content[ledger.Size:])
+		options = append(options, "--"+b.diskNames[i], p.Import(content, format)+",iothread=1,discard=on")
+	}
+	b.create(options...)
+	p.QM("start", b.id)
+	b.runsAt(b.at)
+	b.protectVM()
+	b.awaitPoint()
+	step := func(what string, do func()) {
+		t.Helper()
+		do()
+		b.runsOn(b.at)
+		b.awaitPoint()
+		t.Logf("after %s: %d points are right; longest stall %s", what, b.checked, b.longestStall())
+	}
+
+	step("qm status and qm set", func() { b.whileAdministering(func() { b.checkMorePoints(points) }) })
+	step("a lock", func() {
+		p.QM("set", b.id, "--lock", "backup")
+		p.Until("the reason for the pause", func() error {
+			_, g, err := b.site.Status(b.ctx, b.at.daemon)
+			if c := g.GetCapture(); !c.GetPostponed() || !strings.Contains(c.GetProblem(), "backup") {
+				return fmt.Errorf("%v, %v", c, err)
+			}
+			return nil
+		})
+		p.QM("unlock", b.id)
+	})
+	step("kill -9 of the daemon", func() {
+		b.at.daemon.Kill()
+		p.QM("set", b.id, "--tags", "b")
+		b.startHost(b.at)
+	})
+	if p.Real {
+		b.administer(step)
+	}
+	step("a restart", func() {
+		p.QM("stop", b.id)
+		p.QM("start", b.id)
+		b.runsAt(b.at)
+	})
+	b.onlyCutsOpen()
+}
+
+// whileAdministering queries and changes the VM all the while that f runs.
+func (b *proxmoxBed) whileAdministering(f func()) {
+	ctx, cancel := context.WithCancel(b.ctx)
+	done := make(chan struct{})
+	defer func() { cancel(); <-done }()
+	go func() {
+		defer close(done)
+		for round := 1; ctx.Err() == nil; round++ {
+			status, statusErr := b.pve.TryQM("status", b.id, "--verbose", "1")
+			_, setErr := b.pve.TryQM("set", b.id, "--tags", fmt.Sprint("a", round))
+			if err := errors.Join(statusErr, setErr); err != nil || !strings.Contains(status, "qmpstatus: running") {
+				b.Errorf("round %d: %v\n%s", round, err, status)
+				return
+			}
+			time.Sleep(time.Second)
+		}
+	}()
+	f()
+}
+
+// administer runs the operations that only the real qm has.
+func (b *proxmoxBed) administer(step func(string, func())) {
+	p := b.pve
+	skip := func(name, reason string) {
+		b.Run(name, func(t *testing.T) { t.Skip("not applicable:", reason) })
+	}
+	step("a resize", func() {
+		b.changeBallast(0, capturedSize, make([]byte, 4<<20))
+		p.QM("disk", "resize", b.id, "virtio0", "+4M")
+	})
+	if p.Peer == nil {
+		skip("migration", "REDOUBT_PROXMOX_PEER names no second node")
+	} else {
+		for _, way := range [][2]*virt.Proxmox{{p, p.Peer}, {p.Peer, p}} {
+			step("a migration to "+way[1].Name, func() {
+				way[0].QM("migrate", b.id, way[1].Name, "--online", "1", "--with-local-disks", "1")
+				b.at = b.otherHost()
+			})
+			b.capturedBy(b.at)
+		}
+	}
+	if !strings.Contains(p.Run("kvm", "--version"), "pve-qemu") {
+		skip("snapshot and backup", "QEMU lacks Proxmox's patches")
+		return
+	}
+	step("vzdump", func() { p.Run("vzdump", b.id, "--dumpdir", b.TempDir(), "--mode", "snapshot") })
+	if strings.Contains(p.Config(b.id), ".raw,") { // a raw file has no snapshots
+		step("a disk move", func() { p.QM("disk", "move", b.id, "virtio1", p.Storage, "--format", "qcow2", "--delete", "1") })
+	}
+	step("a snapshot", func() { p.QM("snapshot", b.id, "first") })
+	step("its deletion", func() { p.QM("delsnapshot", b.id, "first") })
+}

@@ -1,0 +1,42 @@
+package systest
+
+import (
+	"context"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/redoubt-dr/redoubt/systest/serverbed"
+	"github.com/redoubt-dr/redoubt/systest/virt"
+)
+
+func TestProxmoxServer(t *testing.T)     { proxmoxServer(t, virt.NewProxmox(t)) }
+func TestRealProxmoxServer(t *testing.T) { proxmoxServer(t, virt.RealProxmox(t)) }
+
+// proxmoxServer boots the copy of a protected Debian server, which must report that it is ready.
+func proxmoxServer(t *testing.T, p *virt.Proxmox) {
+	b := &serverBed{bed: &bed{T: t, ctx: t.Context()}, host: p.Host}
+	p.Run("ip", "link", "add", serverbed.Bridge, "up", "type", "bridge")
+	t.Cleanup(func() { b.must(p.Command(context.Background(), "ip", "link", "delete", serverbed.Bridge).Run()) })
+	p.Run("ip", "address", "add", serverbed.SiteAddr+"/24", "dev", serverbed.Bridge)
+	b.lan, b.computer = serverbed.Network{Host: p.Host, Bridge: serverbed.Bridge}, serverbed.NewComputer(p.Host, 1, false)
+	t.Cleanup(func() {
+		b.computer.Kill()
+		b.must(p.Command(context.Background(), "ip", "link", "delete", "tap1").Run())
+	})
+	_, err := b.computer.Install(b.ctx, "6.1")
+	b.must(err)
+	b.startSite()
+	b.atSite("vm", "map", "test.vmid="+p.ID(0))
+	b.boot()
+	b.installPrograms()
+	b.sh("systemd-sysusers redoubt.conf && redoubt join " + b.token(b.node, "--role", "source", "--approved"))
+	t.Log(b.sh("redoubt server protect --yes"))
+	b.awaitPoint()
+	b.computer.Kill()
+	out := b.atSite("failover", "test", serverName, "--screenshot", filepath.Join(t.TempDir(), "screen.png"))
+	if t.Log(out); !strings.Contains(out, "has reached its default target") {
+		t.Error("the copy has not reported its boot")
+	}
+	b.atSite("failover", "cleanup", serverName)
+}
