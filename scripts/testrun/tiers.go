@@ -454,7 +454,8 @@ var tiers = []*group{
 		tests: map[string]string{"systest": `TestProxmoxPlanned TestProxmoxPoints TestProxmoxUnplanned`},
 		code: []string{
 			"internal/vm/proxmox/", "internal/vm/hypervisor/", "internal/vm/snapshot/", "internal/vm/runner/qm", "internal/vm/home/",
-			"internal/vm/move/gate", "systest/proxmox", "systest/virt/proxmox", "systest/virt/qm/",
+			"internal/vm/move/gate", "internal/vm/move/fence", "internal/vm/move/proxmox", "internal/vm/runner/backend",
+			"systest/proxmox", "systest/virt/proxmox", "systest/virt/qm/",
 		},
 		timeout: 30 * time.Minute,
 	},
