@@ -161,7 +161,7 @@ func (h *holder) freeze(m monitor) error {
 		if err != nil {
 			return err
 		}
-		track = append(track, top.addBitmap(filepath.Base(h.dir), 1))
+		track = append(track, top.addBitmap(filepath.Base(h.dir), 1, maxMigratedBits))
 		// QEMU holds up the guest while it asks Ceph for holes.
 		h.answer.Disks[k.Target] = heldDisk{Opaque: !nodes.isLocal(top), Changes: top.tracking(h.Proxmox.Since)}
 	}

@@ -16,6 +16,9 @@ const (
 	bitmapPrefix = "redoubt-cut-"
 	// maxBits limits a bitmap to 64 MiB of QEMU's memory, which is 2 TiB in blocks of 4 KiB.
 	maxBits = 1 << 29
+	// maxMigratedBits limits a bitmap that migrates with the VM. QEMU counts each bit as a byte that must be sent
+	// while the guest is stopped, so Proxmox would raise the allowed downtime until it covers them.
+	maxMigratedBits = 1 << 23
 )
 
 // object holds the arguments of a QMP command.
@@ -146,9 +149,9 @@ func (n *node) blocksReverts() bool {
 }
 
 // addBitmap returns the action that starts to track writes for a cut.
-func (n *node) addBitmap(cut string, layers int) object {
+func (n *node) addBitmap(cut string, layers int, bits uint64) object {
 	granularity := uint64(4096)
-	for n.Image.Size/granularity > maxBits {
+	for n.Image.Size/granularity > bits {
 		granularity *= 2
 	}
 	name := fmt.Sprintf("%s%d-%d", bitmapStem(cut), layers, n.Image.Size)

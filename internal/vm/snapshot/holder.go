@@ -47,8 +47,8 @@ import (
 const HolderFlag = "proxmox-cut"
 
 const (
-	// holdLimit is when a holder ends its cut. Ending it may take half as long again. A guest's write
-	// waits for its copy to the scratch file for at most a third of it.
+	// holdLimit is when a holder ends its cut. A guest's write waits for its copy to the scratch
+	// file for at most a third of it.
 	holdLimit = 6 * time.Second
 	// waiterGrace is how long the daemon may still read while another program waits.
 	waiterGrace = 300 * time.Millisecond
@@ -204,7 +204,9 @@ func (r *record) undo() error {
 	if err := r.revoke(); err != nil || len(r.Disks) == 0 || !r.sameRun() {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), r.Proxmox.Limit/2)
+	// Ending a cut flushes the disks. A program that waits should not meet the filters for the sake of
+	// a few seconds, but it gives up after 10, and may be the one that stops a QEMU that hangs.
+	ctx, cancel := context.WithTimeout(context.Background(), r.Proxmox.Limit*4/3)
 	defer cancel()
 	err := r.Proxmox.conn().Monitor(ctx, r.Name, func(m *proxmox.Monitor) error {
 		nodes, err := queryTree(m)

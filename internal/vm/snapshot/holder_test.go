@@ -191,3 +191,27 @@ func TestProxmoxGuestOutlastsScratchSpace(t *testing.T) {
 	}
 	b.wantRestored()
 }
+
+// QEMU lets the guest overtake a read that began before the cut broke, and returns the new data.
+func TestProxmoxCutsFailOvertakenReads(t *testing.T) {
+	b := newPVEBed(t)
+	b.names = []string{"virtio1"}
+	b.start()
+	const unreadable, held = 1 << 20, 2 << 20
+	b.write(block(unreadable), 1)
+	b.must(b.qmp("blockdev-add", object{"driver": "blkdebug", "node-name": "debug", "image": "e-virtio1",
+		"inject-error": []object{{"event": "read_aio", "sector": unreadable / 512, "iotype": "read"}}}))
+	b.must(b.qmp("blockdev-reopen", object{"options": []object{{"driver": "raw", "node-name": "f-virtio1", "file": "debug"}}}))
+	c := b.cut("")
+	b.io("break read_aio held")
+	p, read := make([]byte, 512), make(chan error)
+	go func() { read <- c.Disk("virtio1").ReadAt(p, held) }()
+	b.io("wait_break held")
+	b.write(block(unreadable), 2)
+	b.write(block(held), 2)
+	b.io("resume held")
+	if err := <-read; !errors.Is(err, errBroken) {
+		t.Fatalf("the read returned %d and %v", p[0], err)
+	}
+	b.finish(c)
+}

@@ -138,7 +138,7 @@ func (c *proxmoxCut) startHolder(ctx context.Context) (answer, error) {
 	}
 }
 
-// Check has nothing to find: QEMU fails each read once it no longer preserves the view.
+// Check has nothing to find: a read fails unless QEMU has preserved the view until its end.
 func (c *proxmoxCut) Check() error { return nil }
 
 func (c *proxmoxCut) Close() error {

@@ -68,7 +68,7 @@ func (m *Machine) cutRunning(ctx context.Context, d *domain, since string) (capt
 				return nil, err
 			}
 		}
-		track = append(track, top.addBitmap(id.Bitmap, len(layersOf(k))))
+		track = append(track, top.addBitmap(id.Bitmap, len(layersOf(k)), maxBits))
 	}
 	if c.lock, err = c.record.publish(); err != nil {
 		return nil, err

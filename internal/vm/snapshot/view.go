@@ -101,14 +101,22 @@ func (v *runningView) exportChanges(s monitor, scratch string) error {
 func (v *runningView) Size() uint64 { return v.client.Size() }
 
 func (v *runningView) ReadAt(p []byte, off uint64) error {
-	return v.unlessEnded(v.client.ReadAt(p, off))
+	err := v.client.ReadAt(p, off)
+	if err == nil && v.cut.record.Proxmox != nil {
+		// When QEMU gives a view up, the guest may overtake the reads that have begun. Only later ones fail.
+		// ConfirmHoles does the same for holes.
+		err = v.client.ReadAt(make([]byte, redoubt.SectorSize), 0)
+	}
+	return v.unlessEnded(err)
 }
 
 func (v *runningView) unlessEnded(err error) error {
-	if v.cut.record.revoked() || v.disk.Scratch != "" && scratchEmptied(v.disk.Scratch) {
+	switch r := v.cut.record; {
+	case r.Proxmox == nil && (r.revoked() || scratchEmptied(v.disk.Scratch)):
 		return errEnded
-	}
-	if v.cut.record.Proxmox != nil && errors.Is(err, syscall.EPERM) {
+	case r.Proxmox != nil && r.revoked(): // as it is whenever Proxmox wants the VM's lock
+		return redoubt.NewRemoteError(errEnded.Error(), errEnded, capture.ErrBusy)
+	case r.Proxmox != nil && errors.Is(err, syscall.EPERM):
 		return errBroken
 	}
 	return err
