@@ -36,8 +36,8 @@ func (c *Conn) agent(ctx context.Context, vmid string, f func(*Monitor) error) e
 	})
 }
 
-// ask is QMP for the guest agent, whose older versions refuse a command with an ID.
-func (m *Monitor) ask(command string, arguments, result any) error {
+// agentCommand is QMP for the guest agent, whose older versions refuse a command with an ID.
+func (m *Monitor) agentCommand(command string, arguments, result any) error {
 	return m.exchange(request{Execute: command, Arguments: arguments}, result, func(reply) bool { return true })
 }
 
@@ -45,7 +45,7 @@ func (m *Monitor) ask(command string, arguments, result any) error {
 func (c *Conn) Agent(ctx context.Context, vmid, command string, arguments, result any) error {
 	ctx, cancel := context.WithTimeout(ctx, agentLimit)
 	defer cancel()
-	return c.agent(ctx, vmid, func(m *Monitor) error { return m.ask(command, arguments, result) })
+	return c.agent(ctx, vmid, func(m *Monitor) error { return m.agentCommand(command, arguments, result) })
 }
 
 // Freeze has the guest agent run its hooks and freeze the file systems, and returns how many.
@@ -59,13 +59,13 @@ func (c *Conn) Freeze(ctx context.Context, vmid string) (n int32, _ error) {
 	}
 	err = c.agent(ctx, vmid, func(m *Monitor) error {
 		var status string
-		if err := m.ask("guest-fsfreeze-status", nil, &status); err != nil {
+		if err := m.agentCommand("guest-fsfreeze-status", nil, &status); err != nil {
 			return err
 		}
 		if status == "frozen" {
 			return m.failed("freeze", libvirt.ErrFreezeDisabled)
 		}
-		return m.ask("guest-fsfreeze-freeze", nil, &n)
+		return m.agentCommand("guest-fsfreeze-freeze", nil, &n)
 	})
 	if e, ok := errors.AsType[*CommandError](err); ok && e.Class == "CommandNotFound" {
 		err = fmt.Errorf("%w: %w", err, libvirt.ErrFreezeDisabled)
@@ -75,7 +75,7 @@ func (c *Conn) Freeze(ctx context.Context, vmid string) (n int32, _ error) {
 
 // Thaw ends a Freeze, and returns how many file systems were still frozen.
 func (c *Conn) Thaw(ctx context.Context, vmid string) (n int32, err error) {
-	err = c.agent(ctx, vmid, func(m *Monitor) error { return m.ask("guest-fsfreeze-thaw", nil, &n) })
+	err = c.agent(ctx, vmid, func(m *Monitor) error { return m.agentCommand("guest-fsfreeze-thaw", nil, &n) })
 	return n, err
 }
 

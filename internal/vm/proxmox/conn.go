@@ -23,6 +23,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 )
 
@@ -189,12 +190,10 @@ func limit(ctx context.Context, d time.Duration) (context.Context, context.Cance
 
 // poll calls done until it returns true or ctx ends.
 func poll(ctx context.Context, every time.Duration, done func() bool) error {
-	for !done() {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(every):
+	for range uptime.NowAndEvery(ctx, every) {
+		if done() {
+			return nil
 		}
 	}
-	return nil
+	return ctx.Err()
 }

@@ -33,16 +33,16 @@ func For(h hypervisor.Hypervisor, o Options) Capturer {
 	return New(o)
 }
 
-// common is what Machine and Proxmox share: the disks of a VM that is off, and the records for the guard.
-type common struct {
+// vmBase is what Machine and Proxmox share: the disks of a VM that is off, and the records for the guard.
+type vmBase struct {
 	o          Options
-	hypervisor specific
+	hypervisor hypervisorOps
 	storage    *storage.Host
 	freeze     atomic.Pointer[record] // nil unless the guest is meant to be frozen
 }
 
-// specific is what common needs from the type that embeds it.
-type specific interface {
+// hypervisorOps is what vmBase needs from the type that embeds it.
+type hypervisorOps interface {
 	// inspect returns the VM with the named disks, unless it is absent or changing.
 	inspect(ctx context.Context, names []string) (*domain, error)
 	// newRecord returns a record that only says how to reach the hypervisor.
@@ -51,7 +51,7 @@ type specific interface {
 	whyNotEnded(ctx context.Context) error
 }
 
-func (m *common) init(o Options, volumes storage.Resolver, h specific) {
+func (m *vmBase) init(o Options, volumes storage.Resolver, h hypervisorOps) {
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}

@@ -13,6 +13,7 @@ package snapshot
 // fails or is slow, the filter lets the guest's write proceed, and fails all later reads of the view.
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -40,14 +41,20 @@ type child struct {
 	Name string `json:"node-name"`
 }
 
-func queryNodes(m monitor) (g graph, err error) {
-	err = m.QMP("query-named-block-nodes", object{"flat": true}, &g)
-	return g, err
+// withTree calls f with a new connection to a VM's QEMU, and its nodes.
+func withTree(ctx context.Context, conn *proxmox.Conn, vmid string, f func(monitor, graph) error) error {
+	return conn.Monitor(ctx, vmid, func(m *proxmox.Monitor) error {
+		nodes, err := queryTree(m)
+		if err != nil {
+			return err
+		}
+		return f(m, nodes)
+	})
 }
 
 // queryTree returns all nodes with their children. Proxmox's QEMU lists those, as QEMU does from 10.1.
-func queryTree(m monitor) (graph, error) {
-	g, err := queryNodes(m)
+func queryTree(m monitor) (g graph, err error) {
+	err = m.QMP("query-named-block-nodes", object{"flat": true}, &g)
 	if err != nil || slices.ContainsFunc(g, func(n *node) bool { return n.Children != nil }) {
 		return g, err
 	}
@@ -96,7 +103,7 @@ func (g graph) isLocal(n *node) bool {
 	return n.Driver == "file" || n.Driver == "host_device"
 }
 
-// drive returns the top node of a disk, unless the disk has other nodes than Proxmox and a cut give it.
+// drive returns the top node of a disk, or an error if the disk has nodes that neither Proxmox nor a cut has added.
 func (g graph) drive(vmid, key string) (*node, error) {
 	refuse := func(why, hint string) (*node, error) {
 		return nil, &redoubt.Error{Op: "take a snapshot of disk " + key + " of VM", Object: vmid, Err: errors.New(why), Hint: hint}
@@ -127,9 +134,9 @@ func (g graph) drive(vmid, key string) (*node, error) {
 	return top, nil
 }
 
-// reopening returns the options with which blockdev-reopen gives a throttle node another child, and
+// reopenOptions returns the options with which blockdev-reopen gives a throttle node another child, and
 // changes nothing else. QEMU does not report the option discard, and keeps it if it is left out.
-func (n *node) reopening(below string) object {
+func (n *node) reopenOptions(below string) object {
 	o := object{"driver": "throttle", "node-name": n.Name, "throttle-group": "throttle-" + n.Name, "file": below,
 		"read-only": n.ReadOnly, "detect-zeroes": n.DetectZeroes}
 	if n.DetectZeroes == "unmap" {
@@ -138,14 +145,12 @@ func (n *node) reopening(below string) object {
 	return o
 }
 
-// freeze takes the cut, and fills in the answer. After an error the caller must call undo.
-func (h *holder) freeze(m monitor) error {
-	if jobs, err := queryJobs(m); err != nil {
-		return err
-	} else if len(jobs) > 0 {
+// takeCut takes the cut, and fills in the result. After an error the caller must call endCut.
+func (h *holder) takeCut(m monitor, nodes graph) error {
+	jobs, err := queryJobs(m)
+	if len(jobs) > 0 {
 		return busyWithJob("another program has a block job on it")
 	}
-	nodes, err := queryTree(m)
 	if err == nil && nodes.hasOwn() { // the record of that cut was lost
 		if err = h.removeFilters(m, nodes); err == nil {
 			nodes, err = queryTree(m)
@@ -154,7 +159,7 @@ func (h *holder) freeze(m monitor) error {
 	if err != nil {
 		return err
 	}
-	h.answer.Disks = map[string]heldDisk{}
+	h.result.Disks = map[string]heldDisk{}
 	track := nodes.removeBitmaps(h.Proxmox.Since)
 	for _, k := range h.Disks {
 		top, err := nodes.drive(h.Name, k.Target)
@@ -163,7 +168,7 @@ func (h *holder) freeze(m monitor) error {
 		}
 		track = append(track, top.addBitmap(filepath.Base(h.dir), 1, maxMigratedBits))
 		// QEMU holds up the guest while it asks Ceph for holes.
-		h.answer.Disks[k.Target] = heldDisk{Opaque: !nodes.isLocal(top), Changes: top.tracking(h.Proxmox.Since)}
+		h.result.Disks[k.Target] = heldDisk{Opaque: !nodes.isLocal(top), Changes: top.tracking(h.Proxmox.Since)}
 	}
 	if err := transact(m, track); err != nil {
 		return err
@@ -175,10 +180,10 @@ func (h *holder) freeze(m monitor) error {
 		if err := h.addFilter(m, k.Target, nodes.below(top)); err != nil {
 			return err
 		}
-		insert = append(insert, top.reopening(filterPrefix+k.Target))
+		insert = append(insert, top.reopenOptions(filterPrefix+k.Target))
 	}
 	crashpoint.Here("proxmox.added")
-	h.answer.Time = time.Now()
+	h.result.Time = time.Now()
 	if err := m.QMP("blockdev-reopen", object{"options": insert}, nil); err != nil {
 		return err
 	}
@@ -219,7 +224,7 @@ func createUnnamed(dir string, size uint64) (*os.File, error) {
 
 // export serves the views. Each has its own copy of the changes, because an exported bitmap is busy.
 func (h *holder) export(m monitor) error {
-	for key := range h.answer.Disks {
+	for key := range h.result.Disks {
 		if err := m.QMP("blockdev-add", object{"driver": "snapshot-access", "node-name": viewPrefix + key, "file": filterPrefix + key}, nil); err != nil {
 			return err
 		}
@@ -231,7 +236,7 @@ func (h *holder) export(m monitor) error {
 		return err
 	}
 	crashpoint.Here("proxmox.serving")
-	for key, k := range h.answer.Disks {
+	for key, k := range h.result.Disks {
 		if v := k.view(nil, key); v.changes != nil {
 			err = v.exportChanges(m, viewPrefix+key)
 		} else {
@@ -273,7 +278,7 @@ func (r *record) removeFilters(m monitor, nodes graph) error {
 	var bypass []object
 	for _, top := range nodes {
 		if filter := nodes.below(top); top.Driver == "throttle" && nodes.below(filter) != nil && strings.HasPrefix(filter.Name, filterPrefix) {
-			bypass = append(bypass, top.reopening(nodes.below(filter).Name))
+			bypass = append(bypass, top.reopenOptions(nodes.below(filter).Name))
 		}
 	}
 	if len(bypass) > 0 {

@@ -25,7 +25,7 @@ var errThawed = busy("the guest was frozen for too long, and has been thawed")
 // GuardFreeze must be called before the guest of the domain with this name is frozen. The guard
 // thaws the guest if the daemon dies, if it calls done with false, or if it has not called done by
 // the deadline of ctx or after overdueAfter, whichever is later. Cut then fails until done is called.
-func (m *common) GuardFreeze(ctx context.Context, name string) (done func(thawed bool), _ error) {
+func (m *vmBase) GuardFreeze(ctx context.Context, name string) (done func(thawed bool), _ error) {
 	for slices.ContainsFunc(m.records(), (*record).isFreeze) { // its late thaw would end this freeze
 		if err := errors.Join(ensureGuard(ctx, m.o.RunDir), uptime.Sleep(ctx, guardPoll)); err != nil {
 			return nil, err
@@ -53,7 +53,7 @@ func (m *common) GuardFreeze(ctx context.Context, name string) (done func(thawed
 }
 
 // unlessThawed returns its arguments, unless the guard has thawed a guest that the cut should show frozen.
-func (m *common) unlessThawed(cut capture.Cut, err error) (capture.Cut, error) {
+func (m *vmBase) unlessThawed(cut capture.Cut, err error) (capture.Cut, error) {
 	if r := m.freeze.Load(); err == nil && r != nil && r.revoked() {
 		return nil, errors.Join(errThawed, cut.Close())
 	}

@@ -11,8 +11,8 @@ package snapshot
 //  2. It freezes and exports the views (filters.go), and answers on its standard output.
 //  3. It closes that output when the daemon should close the cut: after two thirds of holdLimit, or as
 //     soon as another program opens the lock file.
-//  4. It revokes the cut at the end of its standard input, after holdLimit, waiterGrace after that
-//     program came, or when the scratch file system is nearly full.
+//  4. It revokes the cut at the end of its standard input, after holdLimit, waiterGrace after another
+//     program opened the lock file, or when the scratch file system is nearly full.
 //  5. It removes from QEMU all but the bitmaps, releases the lock, and removes the record.
 //
 // The holder inherits the lock on the record. If it dies or fails, the guard takes the VM's lock and
@@ -68,14 +68,15 @@ type proxmoxRecord struct {
 
 func (r *proxmoxRecord) conn() *proxmox.Conn { return proxmox.New(r.Root) }
 
-// answer is what a holder prints. The daemon may be older than the holder, after an upgrade.
-type answer struct {
-	Time  time.Time
-	Disks map[string]heldDisk
-
-	Error, Hint                 string
-	Busy, OtherJob, Unavailable bool
+// holderResult is what a holder prints.
+type holderResult struct {
+	Time        time.Time
+	Disks       map[string]heldDisk
+	Error, Hint string
+	Is          []int // indexes of the holderErrors that the error wraps
 }
+
+var holderErrors = []error{capture.ErrBusy, capture.ErrOtherJob, redoubt.ErrUnavailable}
 
 type heldDisk struct {
 	Opaque  bool
@@ -90,30 +91,25 @@ func (k heldDisk) view(c *exportedCut, name string) *runningView {
 	return v
 }
 
-// conditions returns the flag for each condition that an answer's error may wrap.
-func (a *answer) conditions() map[error]*bool {
-	return map[error]*bool{capture.ErrBusy: &a.Busy, capture.ErrOtherJob: &a.OtherJob, redoubt.ErrUnavailable: &a.Unavailable}
-}
-
-func (a *answer) send(err error) {
+func (a *holderResult) send(err error) {
 	if err != nil {
 		a.Error, a.Hint = err.Error(), redoubt.Hint(err)
-		for condition, flag := range a.conditions() {
-			*flag = errors.Is(asBusy(err), condition)
+		for i, kind := range holderErrors {
+			if errors.Is(asBusy(err), kind) {
+				a.Is = append(a.Is, i)
+			}
 		}
 	}
 	_ = json.NewEncoder(os.Stdout).Encode(a) // if the daemon is gone, so is the standard input
 }
 
-func (a *answer) err() error {
+func (a *holderResult) err() error {
 	if a.Error == "" {
 		return nil
 	}
 	is := []error{&redoubt.Error{Hint: a.Hint}}
-	for condition, flag := range a.conditions() {
-		if *flag {
-			is = append(is, condition)
-		}
+	for _, i := range a.Is {
+		is = append(is, holderErrors[i])
 	}
 	return redoubt.NewRemoteError(a.Error, is...)
 }
@@ -121,7 +117,7 @@ func (a *answer) err() error {
 // holder is the state of the process that holds a cut.
 type holder struct {
 	*record
-	answer  answer
+	result  holderResult
 	scratch []*os.File
 }
 
@@ -139,7 +135,7 @@ func Hold(path string, log *slog.Logger) error {
 	defer yield()
 	lock, err := r.lockVM(func() { yield(); time.AfterFunc(waiterGrace, end) })
 	if err != nil {
-		h.answer.send(err)
+		h.result.send(err)
 		return r.remove()
 	}
 	defer lock.Close()
@@ -151,14 +147,14 @@ func Hold(path string, log *slog.Logger) error {
 	if err = h.begin(ctx); err != nil && ctx.Err() != nil {
 		err = errGivenUp
 	}
-	if h.answer.send(err); err == nil {
+	if h.result.send(err); err == nil {
 		context.AfterFunc(reading, func() { os.Stdout.Close() })
 		if err := h.wait(ctx); err != nil {
 			log.Warn("ending a snapshot early, because its scratch space is running out", "vm", r.UUID, "err", err, "hint", scratchHint)
 		}
 	}
 	crashpoint.Here("proxmox.closing")
-	if err := r.undo(); err != nil {
+	if err := r.endCut(); err != nil {
 		return err
 	}
 	crashpoint.Here("proxmox.undone")
@@ -181,7 +177,7 @@ func (h *holder) begin(ctx context.Context) error {
 	if len(h.Disks) == 0 {
 		return nil
 	}
-	return conn.Monitor(ctx, h.Name, func(m *proxmox.Monitor) error { return h.freeze(m) })
+	return withTree(ctx, conn, h.Name, h.takeCut)
 }
 
 func (r *record) sameRun() bool {
@@ -199,8 +195,8 @@ func (h *holder) wait(ctx context.Context) (err error) {
 	return err
 }
 
-// undo revokes the cut, and removes it from QEMU. The caller holds the VM's lock.
-func (r *record) undo() error {
+// endCut revokes the cut, and removes it from QEMU. The caller holds the VM's lock.
+func (r *record) endCut() error {
 	if err := r.revoke(); err != nil || len(r.Disks) == 0 || !r.sameRun() {
 		return err
 	}
@@ -208,13 +204,7 @@ func (r *record) undo() error {
 	// a few seconds, but it gives up after 10, and may be the one that stops a QEMU that hangs.
 	ctx, cancel := context.WithTimeout(context.Background(), r.Proxmox.Limit*4/3)
 	defer cancel()
-	err := r.Proxmox.conn().Monitor(ctx, r.Name, func(m *proxmox.Monitor) error {
-		nodes, err := queryTree(m)
-		if err != nil {
-			return err
-		}
-		return r.removeFilters(m, nodes)
-	})
+	err := withTree(ctx, r.Proxmox.conn(), r.Name, r.removeFilters)
 	if !r.sameRun() {
 		return nil
 	}
@@ -239,7 +229,7 @@ func (r *record) guardHolder(f *os.File, log *slog.Logger) error {
 			continue
 		}
 		if err == nil {
-			err = errors.Join(r.undo(), lock.Close())
+			err = errors.Join(r.endCut(), lock.Close())
 		}
 		if err == nil {
 			return r.remove()

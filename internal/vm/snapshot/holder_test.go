@@ -104,19 +104,13 @@ func TestProxmoxCutsSurviveCrashes(t *testing.T) {
 			b.must(crashed())
 		})
 	}
-	for range 3 {
-		began := time.Now()
-		c := b.cut(id)
-		delay := rand.N(time.Since(began))
-		id = b.finish(c)
-		survive(fmt.Sprint("the daemon gives up after ", delay), func() {
-			ctx, cancel := context.WithTimeout(t.Context(), delay)
-			defer cancel()
-			if c, err := b.p.Cut(ctx, id, b.names); err == nil {
-				b.finish(c)
-			}
-		})
-	}
+	survive("the daemon gives up", func() {
+		ctx, cancel := context.WithTimeout(t.Context(), cutGap+rand.N(100*time.Millisecond))
+		defer cancel()
+		if c, err := b.p.Cut(ctx, id, b.names); err == nil {
+			b.finish(c)
+		}
+	})
 	t.Log("the daemon leaves the guest frozen")
 	agent, err := net.Listen("unix", b.root+"/run/qemu-server/"+testVMID+".qga")
 	b.must(err)

@@ -46,7 +46,7 @@ type Options struct {
 // Machine is a libvirt domain, running or off. A program that cuts a running domain must call
 // Guard when it is started with GuardFlag. Disks are named by their targets, such as vda.
 type Machine struct {
-	common
+	vmBase
 	backups backupWatch
 	results resultWatch
 	sizes   map[string]uint64 // as of the last attempt to cut the running domain

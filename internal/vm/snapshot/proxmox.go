@@ -22,7 +22,7 @@ import (
 // Proxmox is a Proxmox VM, running or off. A program that cuts one must call Hold when it is started
 // with HolderFlag, and Guard with GuardFlag. Disks are named by their keys, such as scsi0.
 type Proxmox struct {
-	common
+	vmBase
 	conn     *proxmox.Conn
 	limit    time.Duration // holdLimit, except in tests
 	released time.Time     // when the last cut ended
@@ -74,15 +74,6 @@ func checkNoOperation(conn *proxmox.Conn, vmid string) error {
 	return err
 }
 
-// listNodes returns the running VM's block nodes, perhaps without their children.
-func (p *Proxmox) listNodes(ctx context.Context, d *domain) (g graph, err error) {
-	err = p.conn.Monitor(ctx, d.name, func(m *proxmox.Monitor) (err error) {
-		g, err = queryNodes(m)
-		return err
-	})
-	return g, err
-}
-
 // runOf identifies the QEMU process of a running VM.
 func runOf(d *domain) string { return fmt.Sprint(sysfs.BootID(), " ", d.run) }
 
@@ -106,19 +97,19 @@ func (p *Proxmox) Unchanged(ctx context.Context, since string, disks []string) b
 		return p.unchangedStopped(ctx, d, parseCutID(since))
 	}
 	cut := p.trustedBitmap(d, parseCutID(since))
-	nodes, err := p.listNodes(ctx, d)
-	return err == nil && !slices.ContainsFunc(disks, func(name string) bool {
-		top := nodes.named(drivePrefix + name)
-		if top == nil {
-			return true
-		}
-		b := top.tracking(cut)
-		if b == nil || b.Busy || b.Count > 0 {
-			return true
-		}
-		_, size := parseBitmapName(b.Name, cut)
-		return size != top.Image.Size
-	})
+	var nodes graph
+	err = withTree(ctx, p.conn, d.name, func(_ monitor, g graph) error { nodes = g; return nil })
+	return err == nil && !slices.ContainsFunc(disks, func(name string) bool { return !nodes.named(drivePrefix + name).unchangedSince(cut) })
+}
+
+// unchangedSince reports whether n has been neither written nor resized since a cut. n may be nil.
+func (n *node) unchangedSince(cut string) bool {
+	if n == nil || n.tracking(cut) == nil {
+		return false
+	}
+	b := n.tracking(cut)
+	_, size := parseBitmapName(b.Name, cut)
+	return !b.Busy && b.Count == 0 && size == n.Image.Size
 }
 
 // Open implements capture.Machine. Proxmox's QEMU takes no locks on images, so the VM must be fenced.
@@ -130,7 +121,7 @@ func (p *Proxmox) Open(ctx context.Context, names []string) (capture.Storage, er
 	if fenced, err := p.conn.Fenced(d.name); err != nil || !fenced {
 		return nil, cmp.Or[error](err, &redoubt.Error{Op: "write to the disks of VM", Object: d.name, Err: fmt.Errorf("the VM is not locked against starts yet: %w", redoubt.ErrState)})
 	}
-	return p.common.Open(ctx, names)
+	return p.vmBase.Open(ctx, names)
 }
 
 // Size is like Machine.Size, and also fails if the disk cannot be cut.
@@ -146,11 +137,7 @@ func (p *Proxmox) Size(ctx context.Context, name string) (size uint64, err error
 	if d.activity == libvirt.Inactive {
 		return p.stoppedSize(ctx, k)
 	}
-	err = p.conn.Monitor(ctx, d.name, func(m *proxmox.Monitor) error {
-		nodes, err := queryTree(m)
-		if err != nil {
-			return err
-		}
+	err = withTree(ctx, p.conn, d.name, func(_ monitor, nodes graph) error {
 		top, err := nodes.drive(d.name, name)
 		if err == nil {
 			size = top.Image.Size
@@ -160,8 +147,8 @@ func (p *Proxmox) Size(ctx context.Context, name string) (size uint64, err error
 	return size, err
 }
 
-// CheckSupported refuses an unknown release of Proxmox, and a VM that cannot be cut or told from a later
-// one with its VMID. Size examines each disk of a running VM.
+// CheckSupported refuses an unknown release of Proxmox, a template, and a VM that has an old machine
+// version or no SMBIOS UUID. Size examines each disk of a running VM.
 func (p *Proxmox) CheckSupported(ctx context.Context) error {
 	if err := p.conn.Check(ctx); err != nil {
 		return err
@@ -179,7 +166,7 @@ func (p *Proxmox) CheckSupported(ctx context.Context) error {
 	}
 	switch {
 	case config["template"] == "1":
-		return refuse("it is a template", "protect its clones instead")
+		return refuse("it is a template", "protect its clones instead; their recovery points do not need the template")
 	case p.o.UUID == proxmox.Identity(d.Name, ""):
 		return refuse("it has no SMBIOS UUID", "give it one with: qm set "+d.Name+" --smbios1 uuid=$(cat /proc/sys/kernel/random/uuid)")
 	case hasOldMachine(config):
@@ -210,7 +197,7 @@ func hasOldMachine(config proxmox.Config) bool {
 }
 
 func machineHint(vmid string) string {
-	return "choose machine version 10.0 or later (qm set " + vmid + " --machine pc-q35-10.0, or pc-i440fx-10.0), and restart the VM with qm reboot"
+	return "choose machine version 10.0 or later (qm set " + vmid + " --machine pc-q35-10.0, or pc-i440fx-10.0), then shut the VM down and start it"
 }
 
 // Forget removes Redoubt's bitmaps and nodes from the VM.
@@ -220,13 +207,7 @@ func (p *Proxmox) Forget(ctx context.Context) error {
 	}
 	d, err := p.conn.Find(ctx, p.o.UUID)
 	if err == nil && d.State != libvirt.Off {
-		err = p.conn.Monitor(ctx, d.Name, func(m *proxmox.Monitor) error {
-			nodes, err := queryNodes(m)
-			if err != nil {
-				return err
-			}
-			return transact(m, nodes.removeBitmaps(""))
-		})
+		err = withTree(ctx, p.conn, d.Name, func(m monitor, nodes graph) error { return transact(m, nodes.removeBitmaps("")) })
 	}
 	if noQEMU(err) {
 		return nil

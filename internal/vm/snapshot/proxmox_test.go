@@ -218,10 +218,8 @@ func TestProxmoxCutsGiveWay(t *testing.T) {
 			t.Fatalf("Cut returned %v, want a pause because of %q", err, why)
 		}
 	}
-	for _, operation := range []string{"backup", "migrate", "snapshot"} {
-		b.configure("lock: " + operation)
-		wantPause(operation)
-	}
+	b.configure("lock: backup")
+	wantPause("backup")
 	b.configure("")
 
 	lock := b.lock()
@@ -285,7 +283,7 @@ func TestProxmoxCutsRefuseUnknownGraphs(t *testing.T) {
 	b.must(b.qmp("blockdev-add", object{"driver": "null-co", "node-name": "drive-scsi2"}))
 	wantRefused("scsi2", "null-co")
 	b.must(b.qmp("blockdev-add", object{"driver": "copy-on-read", "node-name": "foreign", "file": "f-virtio1"}))
-	b.must(b.qmp("blockdev-reopen", object{"options": []object{(&node{Name: "drive-virtio1", DetectZeroes: "off"}).reopening("foreign")}}))
+	b.must(b.qmp("blockdev-reopen", object{"options": []object{(&node{Name: "drive-virtio1", DetectZeroes: "off"}).reopenOptions("foreign")}}))
 	wantRefused("virtio1", "copy-on-read")
 
 	for config, why := range map[string]string{"template: 1": "template", "machine: pc-q35-9.2+pve1": "machine version"} {

@@ -97,11 +97,11 @@ func (c *proxmoxCut) openStopped(ctx context.Context, d *domain) (capture.Cut, e
 	return heldStoppedCut{stopped.(*stoppedCut), c}, nil
 }
 
-// startHolder publishes the record, and returns the answer of a new holder. The caller must call Close.
-func (c *proxmoxCut) startHolder(ctx context.Context) (answer, error) {
+// startHolder publishes the record, and returns the result of a new holder. The caller must call Close.
+func (c *proxmoxCut) startHolder(ctx context.Context) (holderResult, error) {
 	lock, err := c.record.publish()
 	if err != nil {
-		return answer{}, err
+		return holderResult{}, err
 	}
 	cmd := selfCommand(HolderFlag, c.record.path())
 	cmd.ExtraFiles = append(cmd.ExtraFiles, lock) // the record stays locked for as long as the holder lives
@@ -117,9 +117,9 @@ func (c *proxmoxCut) startHolder(ctx context.Context) (answer, error) {
 	}
 	lock.Close()
 	if err != nil {
-		return answer{}, errors.Join(err, c.record.remove())
+		return holderResult{}, errors.Join(err, c.record.remove())
 	}
-	var a answer
+	var a holderResult
 	answered := make(chan error, 1)
 	go func() {
 		answered <- json.NewDecoder(stdout).Decode(&a)
@@ -129,10 +129,10 @@ func (c *proxmoxCut) startHolder(ctx context.Context) (answer, error) {
 	}()
 	select {
 	case <-ctx.Done():
-		return answer{}, context.Cause(ctx)
+		return holderResult{}, context.Cause(ctx)
 	case err := <-answered:
 		if err != nil {
-			return answer{}, fmt.Errorf("the process that takes the snapshot has died: %w", redoubt.ErrUnavailable)
+			return holderResult{}, fmt.Errorf("the process that takes the snapshot has died: %w", redoubt.ErrUnavailable)
 		}
 		return a, a.err()
 	}

@@ -68,7 +68,7 @@ func (r *record) listening() bool { return unix.Access(r.socket(), unix.F_OK) ==
 func (r *record) remove() error { return errors.Join(os.RemoveAll(r.dir), os.Remove(r.path())) }
 
 // recordFor returns a new record for the VM with this name. id tells the records of a host apart.
-func (m *common) recordFor(name, id string) *record {
+func (m *vmBase) recordFor(name, id string) *record {
 	r := m.hypervisor.newRecord()
 	r.UUID, r.Name, r.dir = m.o.UUID, name, filepath.Join(cutsDir(m.o.RunDir), id)
 	return r
@@ -119,9 +119,9 @@ func filesIn(dir, pattern string) (paths []string) {
 func listRecords(runDir string) []string { return filesIn(cutsDir(runDir), "*"+recordSuffix) }
 
 // openCuts returns the machine's cuts that the guard has yet to end.
-func (m *common) openCuts() []*record { return slices.DeleteFunc(m.records(), (*record).isFreeze) }
+func (m *vmBase) openCuts() []*record { return slices.DeleteFunc(m.records(), (*record).isFreeze) }
 
-func (m *common) records() (records []*record) {
+func (m *vmBase) records() (records []*record) {
 	for _, path := range listRecords(m.o.RunDir) {
 		if r, err := readRecord(path); err == nil && r.UUID == m.o.UUID {
 			records = append(records, r)
@@ -131,7 +131,7 @@ func (m *common) records() (records []*record) {
 }
 
 // endCuts revokes the machine's cuts, and waits until they have ended.
-func (m *common) endCuts(ctx context.Context) error {
+func (m *vmBase) endCuts(ctx context.Context) error {
 	for _, r := range m.openCuts() {
 		if err := r.revoke(); err != nil {
 			return err
@@ -142,7 +142,7 @@ func (m *common) endCuts(ctx context.Context) error {
 
 // awaitEnded waits until the guard has ended the machine's cuts. It also removes scratch files
 // that a crash of the host has left.
-func (m *common) awaitEnded(ctx context.Context) error {
+func (m *vmBase) awaitEnded(ctx context.Context) error {
 	wait, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	for len(m.openCuts()) > 0 {

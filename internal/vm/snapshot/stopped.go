@@ -23,7 +23,7 @@ const yieldStoppedAfter = 15 * time.Second
 // openDisks are the disks of a VM that is off, by name.
 type openDisks map[string]*storage.Disk
 
-func (m *common) openDisks(ctx context.Context, d *domain, writable bool) (openDisks, error) {
+func (m *vmBase) openDisks(ctx context.Context, d *domain, writable bool) (openDisks, error) {
 	disks := openDisks{}
 	for name, k := range d.disks {
 		disk, err := m.storage.Open(ctx, k, writable)
@@ -43,7 +43,7 @@ func (disks openDisks) Close() (err error) {
 	return err
 }
 
-func (m *common) inspectStopped(ctx context.Context, names []string) (*domain, error) {
+func (m *vmBase) inspectStopped(ctx context.Context, names []string) (*domain, error) {
 	d, err := m.hypervisor.inspect(ctx, names)
 	if err == nil && d.activity != libvirt.Inactive {
 		err = &redoubt.Error{Op: "use the disks of VM", Object: d.name, Err: fmt.Errorf("the VM is running: %w", redoubt.ErrState)}
@@ -52,7 +52,7 @@ func (m *common) inspectStopped(ctx context.Context, names []string) (*domain, e
 }
 
 // stamps returns the stamp of each disk, by name.
-func (m *common) stamps(ctx context.Context, d *domain) (stamps map[string]string, err error) {
+func (m *vmBase) stamps(ctx context.Context, d *domain) (stamps map[string]string, err error) {
 	stamps = map[string]string{}
 	for name, k := range d.disks {
 		if stamps[name], err = m.storage.Stamp(ctx, k); err != nil {
@@ -63,7 +63,7 @@ func (m *common) stamps(ctx context.Context, d *domain) (stamps map[string]strin
 	return stamps, nil
 }
 
-func (m *common) stoppedSize(ctx context.Context, k libvirtxml.DomainDisk) (uint64, error) {
+func (m *vmBase) stoppedSize(ctx context.Context, k libvirtxml.DomainDisk) (uint64, error) {
 	disk, err := m.storage.Open(ctx, k, false)
 	if err != nil {
 		return 0, err
@@ -71,7 +71,7 @@ func (m *common) stoppedSize(ctx context.Context, k libvirtxml.DomainDisk) (uint
 	return disk.Size(), disk.Close()
 }
 
-func (m *common) unchangedStopped(ctx context.Context, d *domain, since cutID) bool {
+func (m *vmBase) unchangedStopped(ctx context.Context, d *domain, since cutID) bool {
 	stamps, err := m.stamps(ctx, d)
 	for name, stamp := range stamps {
 		if stamp != since.Disks[name].Stamp {
@@ -83,7 +83,7 @@ func (m *common) unchangedStopped(ctx context.Context, d *domain, since cutID) b
 
 // stoppedCut is a cut of a VM that is off.
 type stoppedCut struct {
-	m      *common
+	m      *vmBase
 	id     cutID
 	time   time.Time
 	stamps map[string]string
@@ -93,7 +93,7 @@ type stoppedCut struct {
 	timer  *time.Timer
 }
 
-func (m *common) cutStopped(ctx context.Context, d *domain, since cutID) (_ capture.Cut, err error) {
+func (m *vmBase) cutStopped(ctx context.Context, d *domain, since cutID) (_ capture.Cut, err error) {
 	c := &stoppedCut{m: m, id: cutID{Bitmap: since.Bitmap, Disks: map[string]diskAtCut{}}, time: time.Now(), views: map[string]capture.View{}, yield: make(chan struct{})}
 	if c.stamps, err = m.stamps(ctx, d); err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func (m *common) cutStopped(ctx context.Context, d *domain, since cutID) (_ capt
 }
 
 // storedChanges returns the changes of a disk from the bitmap in its image, if that can be trusted.
-func (m *common) storedChanges(ctx context.Context, k libvirtxml.DomainDisk, since cutID, content capture.Reader) (_ []redoubt.Extent, known bool) {
+func (m *vmBase) storedChanges(ctx context.Context, k libvirtxml.DomainDisk, since cutID, content capture.Reader) (_ []redoubt.Extent, known bool) {
 	disk := k.Target.Dev
 	bitmap, ranges, err := m.storage.ReadBitmap(ctx, k, bitmapStem(since.Bitmap), since.Disks[disk].Chain)
 	if err == nil && bitmap != "" {

@@ -30,7 +30,7 @@ func AllowReverts(ctx context.Context, runDir string, d *libvirtxml.Domain) erro
 	if err != nil {
 		return err
 	}
-	m := &Machine{common: common{o: Options{UUID: id, RunDir: runDir}, storage: storage.NewHost(libvirt.New(""), runDir)}}
+	m := &Machine{vmBase: vmBase{o: Options{UUID: id, RunDir: runDir}, storage: storage.NewHost(libvirt.New(""), runDir)}}
 	return m.removeStoredBitmaps(ctx, d.Devices.Disks, true)
 }
 

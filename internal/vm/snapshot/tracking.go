@@ -175,11 +175,11 @@ func withGrowth(ranges []redoubt.Extent, bitmap string, since cutID, size uint64
 
 var rangesFormat = jsonfile.Format{Name: "redoubt-ranges", Version: 1}
 
-func (m *common) rangesName(disk string) string { return fmt.Sprintf("%s-%s.ranges", m.o.UUID, disk) }
+func (m *vmBase) rangesName(disk string) string { return fmt.Sprintf("%s-%s.ranges", m.o.UUID, disk) }
 
 // withEarlierRanges returns the ranges of a stored bitmap together with those that it had whenever
 // it was read before. It returns false if those are not known, or the result cannot be kept.
-func (m *common) withEarlierRanges(ranges []redoubt.Extent, disk string, since cutID) ([]redoubt.Extent, bool) {
+func (m *vmBase) withEarlierRanges(ranges []redoubt.Extent, disk string, since cutID) ([]redoubt.Extent, bool) {
 	var kept struct {
 		Bitmap string           `json:"bitmap"`
 		Ranges []redoubt.Extent `json:"ranges"`

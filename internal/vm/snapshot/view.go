@@ -12,12 +12,12 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/disk/nbdclient"
 )
 
-var errBroken = &redoubt.Error{Op: "read the snapshot", Err: fmt.Errorf("QEMU has given it up to spare the guest: %w", redoubt.ErrUnavailable),
+var errBroken = &redoubt.Error{Op: "read the snapshot", Err: fmt.Errorf("QEMU aborted it because the scratch file was full or too slow: %w", redoubt.ErrUnavailable),
 	Hint: "if this happens often, set libvirt.scratch_dir to a directory on a larger or faster local file system"}
 
 // exportedCut is a cut whose views QEMU serves at the socket of its record.
 type exportedCut struct {
-	of        *common
+	vm        *vmBase
 	id, since cutID
 	time      time.Time
 	record    *record
@@ -25,8 +25,8 @@ type exportedCut struct {
 	yield     chan struct{}
 }
 
-func (m *common) newExportedCut(d *domain, id, since cutID) exportedCut {
-	return exportedCut{of: m, id: id, since: since, record: m.recordFor(d.name, id.Bitmap), views: map[string]*runningView{}, yield: make(chan struct{})}
+func (m *vmBase) newExportedCut(d *domain, id, since cutID) exportedCut {
+	return exportedCut{vm: m, id: id, since: since, record: m.recordFor(d.name, id.Bitmap), views: map[string]*runningView{}, yield: make(chan struct{})}
 }
 
 func (c *exportedCut) ID() string             { return c.id.String() }
@@ -103,7 +103,7 @@ func (v *runningView) Size() uint64 { return v.client.Size() }
 func (v *runningView) ReadAt(p []byte, off uint64) error {
 	err := v.client.ReadAt(p, off)
 	if err == nil && v.cut.record.Proxmox != nil {
-		// When QEMU gives a view up, the guest may overtake the reads that have begun. Only later ones fail.
+		// When QEMU aborts a view, the guest may overtake the reads that have begun. Only later ones fail.
 		// ConfirmHoles does the same for holes.
 		err = v.client.ReadAt(make([]byte, redoubt.SectorSize), 0)
 	}
@@ -146,7 +146,7 @@ func (v *runningView) Changed(fn func(redoubt.Extent)) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		ranges, known = v.cut.of.withEarlierRanges(all, v.disk.Target, v.cut.since)
+		ranges, known = v.cut.vm.withEarlierRanges(all, v.disk.Target, v.cut.since)
 	}
 	for _, e := range ranges {
 		fn(e)

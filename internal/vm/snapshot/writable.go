@@ -14,7 +14,7 @@ import (
 )
 
 // Open implements capture.Machine.
-func (m *common) Open(ctx context.Context, names []string) (capture.Storage, error) {
+func (m *vmBase) Open(ctx context.Context, names []string) (capture.Storage, error) {
 	d, err := m.inspectStopped(ctx, names)
 	if err != nil {
 		return nil, err
@@ -33,7 +33,7 @@ func (m *common) Open(ctx context.Context, names []string) (capture.Storage, err
 // writableDisks implements capture.Storage.
 type writableDisks struct {
 	openDisks
-	m      *common
+	m      *vmBase
 	domain *domain // when the disks were opened
 }
 
