@@ -2,7 +2,9 @@ package systest
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -10,11 +12,9 @@ import (
 	"github.com/redoubt-dr/redoubt/systest/virt"
 )
 
-func TestProxmoxServer(t *testing.T)     { proxmoxServer(t, virt.NewProxmox(t)) }
-func TestRealProxmoxServer(t *testing.T) { proxmoxServer(t, virt.RealProxmox(t)) }
-
-// proxmoxServer boots the copy of a protected Debian server, which must report that it is ready.
-func proxmoxServer(t *testing.T, p *virt.Proxmox) {
+// The copy of a protected Debian server boots on a Proxmox node, and reports that it is ready.
+func TestRealProxmoxServer(t *testing.T) {
+	p := virt.RealProxmox(t)
 	b := &serverBed{bed: &bed{T: t, ctx: t.Context()}, host: p.Host}
 	p.Run("ip", "link", "add", serverbed.Bridge, "up", "type", "bridge")
 	t.Cleanup(func() { b.must(p.Command(context.Background(), "ip", "link", "delete", serverbed.Bridge).Run()) })
@@ -27,16 +27,30 @@ func proxmoxServer(t *testing.T, p *virt.Proxmox) {
 	_, err := b.computer.Install(b.ctx, "6.1")
 	b.must(err)
 	b.startSite()
-	b.atSite("vm", "map", "test.vmid="+p.ID(0))
+	b.atSite("vm", "map", "test.vmid="+p.ID(0), "vmid="+p.ID(1))
 	b.boot()
 	b.installPrograms()
 	b.sh("systemd-sysusers redoubt.conf && redoubt join " + b.token(b.node, "--role", "source", "--approved"))
 	t.Log(b.sh("redoubt server protect --yes"))
 	b.awaitPoint()
 	b.computer.Kill()
-	out := b.atSite("failover", "test", serverName, "--screenshot", filepath.Join(t.TempDir(), "screen.png"))
-	if t.Log(out); !strings.Contains(out, "has reached its default target") {
-		t.Error("the copy has not reported its boot")
+	b.atSite("failover", "test", serverName, "--screenshot", filepath.Join(t.ArtifactDir(), "screen.png"))
+	wantReady := func(id string) {
+		t.Helper()
+		b.await("the copy's boot report", func() error {
+			if out := b.atSite("vm", "status", serverName); !strings.Contains(out, "has reached its default target") {
+				return errors.New(out)
+			}
+			return nil
+		})
+		if list := p.QM("list"); !regexp.MustCompile(id + ` +` + serverName + `\S* +running`).MatchString(list) {
+			t.Errorf("VM %s is not the running copy:\n%s", id, list)
+		}
 	}
+	wantReady(p.ID(0))
 	b.atSite("failover", "cleanup", serverName)
+
+	t.Log(b.atSite("failover", "unplanned", serverName))
+	wantReady(p.ID(1))
+	b.awaitBoot(b.lan) // on the mapped bridge
 }

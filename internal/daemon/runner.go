@@ -30,7 +30,7 @@ func runMachines(n *node, t *targetRole) (stop func() error) {
 	}}
 	undo.add(site.Pool.Close)
 	r := runner.Open(runner.Options{
-		Hypervisor: n.virt, Libvirt: libvirt.New(n.cfg.Libvirt.Socket), Dir: filepath.Clean(n.cfg.DataDir) + "-machines", RunDir: n.cfg.RunDir, TPMDir: n.cfg.Libvirt.TPMDir(),
+		Hypervisor: n.virt, Dir: filepath.Clean(n.cfg.DataDir) + "-machines", RunDir: n.cfg.RunDir, TPMDir: n.cfg.Libvirt.TPMDir(),
 		Admit: func(socket string) error { return libvirt.Admit(n.cfg.Libvirt.Group, n.cfg.RunDir, socket) },
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 			if name, _ := netmux.Split(addr); t == nil || name != n.cfg.Name {

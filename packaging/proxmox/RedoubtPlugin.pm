@@ -1,4 +1,5 @@
 # SPDX-License-Identifier: AGPL-3.0-or-later
+# The licence is at https://www.gnu.org/licenses/agpl-3.0.txt.
 #
 # A Proxmox VE storage whose volumes are the disks of the VMs that Redoubt starts on this node.
 # redoubtd describes each volume in a file: see docs/internals/formats/runner.md.
@@ -94,11 +95,8 @@ sub volume_has_feature { return; }
 # Destroying a VM must not delete data. redoubtd removes the descriptions.
 sub free_image { return; }
 
-sub refuse { die "Redoubt manages the volumes of this storage, so they cannot be created, resized, renamed or given snapshots\n"; }
+sub refuse { die "Redoubt manages the volumes of this storage, so they cannot be created, resized or given snapshots\n"; }
 sub alloc_image { refuse(); }
-sub clone_image { refuse(); }
-sub create_base { refuse(); }
-sub rename_volume { refuse(); }
 sub volume_resize { refuse(); }
 sub volume_snapshot { refuse(); }
 

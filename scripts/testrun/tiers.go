@@ -695,7 +695,7 @@ var tiers = []*group{
 	// Faults, failovers and failbacks of a whole server.
 	{
 		tier:    long,
-		tests:   map[string]string{"systest": `TestProxmoxServer TestServerBenchmark TestServerCopyBoots TestServerManagedFromTheSite TestServerPlannedFailover TestServerReboots TestServerStaysProtected TestServerUnplannedFailover`},
+		tests:   map[string]string{"systest": `TestServerBenchmark TestServerCopyBoots TestServerManagedFromTheSite TestServerPlannedFailover TestServerReboots TestServerStaysProtected TestServerUnplannedFailover`},
 		timeout: 60 * time.Minute,
 	},
 	// Two failbacks of a VMware guest, through a simulated vCenter.

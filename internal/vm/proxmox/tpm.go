@@ -17,8 +17,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
-// tpmSize is the size with which Proxmox creates the volume.
-const tpmSize = 4 << 20
+// TPMSize is the size with which Proxmox creates the volume.
+const TPMSize = 4 << 20
 
 // tpmVolume returns the address and format of the VM's TPM volume. The address is empty if there is none.
 func (c *Conn) tpmVolume(ctx context.Context, d *libvirt.Domain) (address, format string, _ error) {
@@ -32,24 +32,33 @@ func (c *Conn) tpmVolume(ctx context.Context, d *libvirt.Domain) (address, forma
 }
 
 // LoadTPM returns the content of a VM's TPM volume without its trailing zeros, or nil if the VM has none.
-// swtpm may be writing, so the volume is read until two reads agree.
 func (c *Conn) LoadTPM(ctx context.Context, d *libvirt.Domain) ([]byte, error) {
 	address, format, err := c.tpmVolume(ctx, d)
 	if address == "" {
 		return nil, err
 	}
-	var previous []byte
+	state, err := ReadTPM(func() ([]byte, error) {
+		return qemuImg(ctx, nil, "dd", "-U", "-f", format, "-O", "raw", fmt.Sprint("bs=", TPMSize), "count=1", "if="+address, "of=/dev/fd/3")
+	})
+	if err != nil {
+		return nil, &redoubt.Error{Op: "read the TPM state of VM", Object: d.Name, Err: err}
+	}
+	return state, nil
+}
+
+// ReadTPM returns a TPM volume without its trailing zeros. swtpm may be writing, so it calls read until two results agree.
+func ReadTPM(read func() ([]byte, error)) (previous []byte, _ error) {
 	for try := range 6 {
-		state, err := qemuImg(ctx, nil, "dd", "-U", "-f", format, "-O", "raw", fmt.Sprint("bs=", tpmSize), "count=1", "if="+address, "of=/dev/fd/3")
+		state, err := read()
 		if err != nil {
-			return nil, &redoubt.Error{Op: "read the TPM state of VM", Object: d.Name, Err: err}
+			return nil, err
 		}
 		if try > 0 && bytes.Equal(state, previous) {
 			return bytes.Clone(bytes.TrimRight(state, "\x00")), nil // the clone frees the zeros
 		}
 		previous = state
 	}
-	return nil, &redoubt.Error{Op: "read the TPM state of VM", Object: d.Name, Err: fmt.Errorf("it changed during each read: %w", redoubt.ErrUnavailable)}
+	return nil, fmt.Errorf("the TPM's state changed during each read: %w", redoubt.ErrUnavailable)
 }
 
 // StoreTPM durably replaces the TPM state of a VM that is off. It does nothing if state is empty or the VM has no TPM.
@@ -59,7 +68,7 @@ func (c *Conn) StoreTPM(ctx context.Context, d *libvirt.Domain, state []byte) er
 	}
 	if len(state) == 0 {
 		return nil
-	} else if len(state) > tpmSize {
+	} else if len(state) > TPMSize {
 		return failed(fmt.Errorf("the state is larger than 4 MiB: %w", redoubt.ErrInvalid))
 	}
 	address, format, err := c.tpmVolume(ctx, d)
@@ -70,12 +79,12 @@ func (c *Conn) StoreTPM(ctx context.Context, d *libvirt.Domain, state []byte) er
 		return failed(fmt.Errorf("the VM is running: %w", redoubt.ErrState))
 	}
 	// swtpm shrinks a raw file to the size of its state.
-	if info, err := os.Stat(address); err == nil && format == "raw" && info.Mode().IsRegular() && info.Size() < tpmSize {
-		if err := os.Truncate(address, tpmSize); err != nil {
+	if info, err := os.Stat(address); err == nil && format == "raw" && info.Mode().IsRegular() && info.Size() < TPMSize {
+		if err := os.Truncate(address, TPMSize); err != nil {
 			return failed(err)
 		}
 	}
-	whole := make([]byte, tpmSize)
+	whole := make([]byte, TPMSize)
 	copy(whole, state)
 	// The default cache mode of convert never syncs.
 	if _, err := qemuImg(ctx, whole, "convert", "-n", "-t", "writethrough", "-f", "raw", "-O", format, "/dev/fd/3", address); err != nil {

@@ -2,16 +2,12 @@ package runner
 
 import (
 	"context"
-	"errors"
-	"os"
-	"path/filepath"
 
-	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
-// A backend has the steps that differ between hypervisors. The caller holds the machine's lock.
+// A backend implements the operations that differ between hypervisors. The caller holds the machine's lock.
 type backend interface {
 	// fit says what this host lacks. def has no files, and nvramSize is -1 if it is unknown.
 	fit(ctx context.Context, o Order, def *vm.Definition, nvramSize int) (Fit, error)
@@ -38,45 +34,6 @@ type backend interface {
 type libvirtBackend struct {
 	r    *Runner
 	conn *libvirt.Conn
-}
-
-// define lays out the machine's files, and gives libvirt the domain.
-func (l libvirtBackend) define(ctx context.Context, m *machine, def *vm.Definition) error {
-	b, err := m.r.draft(ctx, m.Order, def, len(def.NVRAM))
-	if err != nil {
-		return err
-	}
-	if err := b.refusal(); err != nil {
-		return err
-	}
-	m.Domain, m.UUID, m.DefaultProof, m.LeftOut = b.name, b.uuid, b.defaultProof(), b.LeftOut
-	if d, err := l.conn.Inspect(ctx, m.Domain); err == nil && !m.is(d) {
-		return errors.New("the VM of an earlier failover is still being removed")
-	}
-	xml, err := b.xml()
-	if err = errors.Join(err, makeDir(m.r.o.Dir), makeDir(b.dir), m.save()); err != nil {
-		return err
-	}
-	// Before the TPM's state is stored by the UUID: libvirt refuses that of another domain.
-	if err := l.conn.Define(ctx, xml); err != nil {
-		return err
-	}
-	for name, content := range carriedFiles(def) {
-		if len(content) > 0 {
-			err = errors.Join(err, vfs.WriteAtomic(vfs.OS, filepath.Join(b.dir, name), content))
-		}
-	}
-	if b.domain.FindElement("devices/tpm") == nil {
-		def.TPM = nil
-	}
-	if _, gone := os.Stat(m.statePaths().NVRAM); m.Started == 0 || gone != nil && len(def.NVRAM) > 0 {
-		err = errors.Join(err, m.statePaths().Store(def.State))
-	}
-	return err
-}
-
-func (m *machine) statePaths() vm.StatePaths {
-	return vm.StatePaths{NVRAM: filepath.Join(m.r.dir(m.id), nvramFile), TPM: filepath.Join(m.r.o.TPMDir, m.UUID)}
 }
 
 func (l libvirtBackend) undefine(ctx context.Context, m *machine) error {

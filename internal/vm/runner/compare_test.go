@@ -143,7 +143,7 @@ func TestWhatAnOlderLibvirtCannotUseIsNamed(t *testing.T) {
 
 func TestLibvirtValidatesTheDomain(t *testing.T) {
 	h := virt.NewHost(t)
-	r := Open(Options{Libvirt: libvirt.New(h.Socket), Dir: h.Dir + "/machines", RunDir: h.Dir})
+	r := Open(Options{Hypervisor: libvirt.New(h.Socket), Dir: h.Dir + "/machines", RunDir: h.Dir})
 	const variables = 540672 // of OVMF for 4 MiB
 	draft := func(def *vm.Definition, nvramSize int) *builder {
 		t.Helper()
@@ -171,7 +171,7 @@ func TestLibvirtValidatesTheDomain(t *testing.T) {
 
 	drop(b.domain, "devices/disk[@device='disk']") // its export does not exist
 	xml, _ := b.xml()
-	for _, err := range []error{makeDir(r.o.Dir), makeDir(b.dir), os.WriteFile(filepath.Join(b.dir, mediumFile(0)), def.Media[0].Data, 0o600), r.o.Libvirt.Define(t.Context(), xml)} {
+	for _, err := range []error{makeDir(r.o.Dir), makeDir(b.dir), os.WriteFile(filepath.Join(b.dir, mediumFile(0)), def.Media[0].Data, 0o600), r.libvirt.Define(t.Context(), xml)} {
 		if err != nil {
 			t.Fatal(err, xml)
 		}

@@ -46,7 +46,7 @@ func TestNothingOfTheHostIsTakenOver(t *testing.T) {
 
 func TestLacksAreNamedAndMendedByTheMapping(t *testing.T) {
 	h := virt.NewHost(t)
-	r := Open(Options{Libvirt: libvirt.New(h.Socket), Dir: h.Dir + "/machines", RunDir: h.Dir})
+	r := Open(Options{Hypervisor: libvirt.New(h.Socket), Dir: h.Dir + "/machines", RunDir: h.Dir})
 	def, m := sample(t, "installed"), Mapping{}
 	lacks := func() string {
 		fit, err := r.Fit(t.Context(), Trial{Definition: *def, Mapping: m})
@@ -74,7 +74,7 @@ func TestLacksAreNamedAndMendedByTheMapping(t *testing.T) {
 			t.Fatal(err)
 		}
 		xml, _ := b.xml()
-		if err := r.o.Libvirt.Define(t.Context(), xml); err != nil {
+		if err := r.libvirt.Define(t.Context(), xml); err != nil {
 			t.Fatal(err, xml)
 		}
 		h.Virsh("start", "web", "--paused")

@@ -63,7 +63,7 @@ func (r *Runner) draft(ctx context.Context, o Order, def *vm.Definition, nvramSi
 	if err := b.build(); err != nil {
 		return nil, err
 	}
-	offer, err := r.o.Libvirt.Offer(ctx)
+	offer, err := r.libvirt.Offer(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -71,12 +71,12 @@ func (r *Runner) draft(ctx context.Context, o Order, def *vm.Definition, nvramSi
 		b.lack("%v: upgrade the runner", err)
 	}
 	b.adaptTo(offer.Versions.Libvirt)
-	if err := b.checkNeeds(ctx, r.o.Libvirt, offer); err != nil {
+	if err := b.checkNeeds(ctx, r.libvirt, offer); err != nil {
 		return nil, err
 	}
 	b.checkProof(Proof(b.Mapping["ready"]), b.defaultProof(), b.hasDevice)
 	if emulator := b.checkPlatform(offer); emulator != "" {
-		caps, err := r.o.Libvirt.Capabilities(ctx, emulator, attr(b.domain, "os/type", "arch"), attr(b.domain, "os/type", "machine"), attr(b.domain, ".", "type"))
+		caps, err := r.libvirt.Capabilities(ctx, emulator, attr(b.domain, "os/type", "arch"), attr(b.domain, "os/type", "machine"), attr(b.domain, ".", "type"))
 		if err != nil {
 			return nil, err
 		}
@@ -84,7 +84,7 @@ func (r *Runner) draft(ctx context.Context, o Order, def *vm.Definition, nvramSi
 		b.checkDevices(caps)
 	}
 	if len(b.Lacks) == 0 { // otherwise libvirt would repeat the first of them
-		command, err := b.validate(ctx, r.o.Libvirt)
+		command, err := b.validate(ctx, r.libvirt)
 		if err != nil {
 			return nil, err
 		}
@@ -93,18 +93,18 @@ func (r *Runner) draft(ctx context.Context, o Order, def *vm.Definition, nvramSi
 	for _, line := range b.differences() {
 		b.leaveOut("%s", line)
 	}
-	switch d, err := r.o.Libvirt.Inspect(ctx, b.name); {
+	switch d, err := r.libvirt.Inspect(ctx, b.name); {
 	case errors.Is(err, redoubt.ErrNotFound):
 	case err != nil:
 		return nil, err
-	case !r.placedFor(o.Group, d):
+	case !r.createdFor(o.Group, d):
 		b.lack("another VM on the runner is already named %s: rename one of them with virsh domrename", b.name)
 	}
 	return b, nil
 }
 
-// placedFor reports whether this runner has made d for a group.
-func (r *Runner) placedFor(group string, d *libvirt.Domain) bool {
+// createdFor reports whether this runner has made d for a group.
+func (r *Runner) createdFor(group string, d *libvirt.Domain) bool {
 	return slices.ContainsFunc(r.all(), func(m *machine) bool { return m.group == group && m.is(d) })
 }
 

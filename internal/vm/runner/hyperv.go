@@ -149,8 +149,8 @@ func (r *Runner) probeEnlightenments(ctx context.Context, b *builder) {
 		}
 		started, known := p.started[xml]
 		if !known {
-			if started, err = r.o.Libvirt.TryStart(ctx, xml); err == nil && !started { // One refusal may have a passing cause.
-				started, err = r.o.Libvirt.TryStart(ctx, xml)
+			if started, err = r.libvirt.TryStart(ctx, xml); err == nil && !started { // One refusal may have a passing cause.
+				started, err = r.libvirt.TryStart(ctx, xml)
 			}
 			if err == nil {
 				p.started[xml] = started

@@ -6,12 +6,14 @@ import (
 	"errors"
 	"maps"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/hypervisor"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
@@ -128,6 +130,45 @@ func (m *machine) start(ctx context.Context, d *libvirt.Domain) (err error) {
 	}
 	m.Started, m.Boot, m.process = m.Start, m.r.o.Boot, 0
 	return m.save()
+}
+
+// define lays out the machine's files, and gives libvirt the domain.
+func (l libvirtBackend) define(ctx context.Context, m *machine, def *vm.Definition) error {
+	b, err := m.r.draft(ctx, m.Order, def, len(def.NVRAM))
+	if err != nil {
+		return err
+	}
+	if err := b.refusal(); err != nil {
+		return err
+	}
+	m.Domain, m.UUID, m.DefaultProof, m.LeftOut = b.name, b.uuid, b.defaultProof(), b.LeftOut
+	if d, err := l.conn.Inspect(ctx, m.Domain); err == nil && !m.is(d) {
+		return errors.New("the VM of an earlier failover is still being removed")
+	}
+	xml, err := b.xml()
+	if err = errors.Join(err, makeDir(m.r.o.Dir), makeDir(b.dir), m.save()); err != nil {
+		return err
+	}
+	// Before the TPM's state is stored by the UUID: libvirt refuses that of another domain.
+	if err := l.conn.Define(ctx, xml); err != nil {
+		return err
+	}
+	for name, content := range carriedFiles(def) {
+		if len(content) > 0 {
+			err = errors.Join(err, vfs.WriteAtomic(vfs.OS, filepath.Join(b.dir, name), content))
+		}
+	}
+	if b.domain.FindElement("devices/tpm") == nil {
+		def.TPM = nil
+	}
+	if _, gone := os.Stat(m.statePaths().NVRAM); m.Started == 0 || gone != nil && len(def.NVRAM) > 0 {
+		err = errors.Join(err, m.statePaths().Store(def.State))
+	}
+	return err
+}
+
+func (m *machine) statePaths() vm.StatePaths {
+	return vm.StatePaths{NVRAM: filepath.Join(m.r.dir(m.id), nvramFile), TPM: filepath.Join(m.r.o.TPMDir, m.UUID)}
 }
 
 func (m *machine) serveDisks() error { return cmp.Or(m.listen(), m.r.backend.publish(m)) }

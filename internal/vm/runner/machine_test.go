@@ -10,7 +10,7 @@ import (
 func TestMachineThatWentDownWithItsHostIsNotOffOnPurpose(t *testing.T) {
 	for offFor, want := range map[time.Duration]State{time.Minute: Crashed, time.Hour: Off} {
 		now, dir := time.Now(), t.TempDir()
-		r := Open(Options{Libvirt: libvirt.New(dir + "/none"), Dir: dir, Boot: "first", Now: func() time.Time { return now }})
+		r := Open(Options{Hypervisor: libvirt.New(dir + "/none"), Dir: dir, Boot: "first", Now: func() time.Time { return now }})
 		m := r.hold(record{Boot: "first"})
 		is := func(want State) {
 			t.Helper()

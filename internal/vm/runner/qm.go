@@ -32,11 +32,11 @@ const (
 
 // proxmoxBackend runs machines as VMs of the Proxmox node that this host is. A record's Domain is the VM's ID.
 type proxmoxBackend struct {
-	r        *Runner
-	conn     *proxmox.Conn
-	volumes  string     // volumeDir, except in tests
-	adding   sync.Mutex // the storage
-	reserved sync.Map   // the IDs of VMs that are being created
+	r         *Runner
+	conn      *proxmox.Conn
+	volumes   string // volumeDir, except in tests
+	storageMu sync.Mutex
+	reserved  sync.Map // the IDs of VMs that are being created
 }
 
 func (p *proxmoxBackend) fit(ctx context.Context, o Order, def *vm.Definition, _ int) (Fit, error) {
@@ -63,17 +63,13 @@ func (p *proxmoxBackend) draft(ctx context.Context, o Order, def *vm.Definition)
 	if err := p.addStorage(ctx); err != nil {
 		b.lack("%s", errtext.WithHint(err))
 	}
-	if b.volumes[efiDrive].File != "" {
-		b.needs = append(b.needs, need{"file", efiTemplate, ""})
+	if _, err := os.Stat(efiTemplate); err != nil && b.volumes[efiDrive].File != "" {
+		b.lack("the runner has no UEFI firmware: install pve-edk2-firmware")
 	}
 	for _, n := range b.needs {
-		switch _, err := os.Stat(n.name); {
-		case n.kind == "bridge" && !p.conn.HasInterface(ctx, n.name):
-			b.lack("the runner has no bridge %s: choose another network for the VM with %s", n.name, mapCommand(n.key, "bridge:NAME"))
-		case n.kind == "bridge", err == nil:
-		case n.key == "":
-			b.lack("the runner has no UEFI firmware: install pve-edk2-firmware")
-		default:
+		if n.kind == "bridge" {
+			b.fitBridge(n, "/sys/class/net")
+		} else if _, err := os.Stat(n.name); err != nil {
 			b.lack("the runner has no file %s: install it, or run %s", n.name, mapCommand(n.key, "PATH"))
 		}
 	}
@@ -120,10 +116,10 @@ func (p *proxmoxBackend) checkGuests(ctx context.Context, b *qmBuilder) error {
 	for _, g := range guests {
 		if run, _ := p.conn.Process(g.ID); run >= 0 {
 			c, _ := p.conn.Config(g.ID) // it may be gone
-			b.Free -= memoryOf(new(Fit).sift("memory", c["memory"]))
+			b.Free -= memoryOf(new(Fit).filterSetting("memory", c["memory"]))
 		}
 		if g.ID == b.fixedID() {
-			if d, err := p.conn.Inspect(ctx, g.ID); err != nil || !p.r.placedFor(b.Group, d) {
+			if d, err := p.conn.Inspect(ctx, g.ID); err != nil || !p.r.createdFor(b.Group, d) {
 				b.lack("another guest of the runner's cluster has the ID %s: choose another with %s --group %s", g.ID, mapCommand("vmid", "ID"), b.Group)
 			}
 		}
@@ -191,7 +187,7 @@ func (p *proxmoxBackend) define(ctx context.Context, m *machine, def *vm.Definit
 		err = cmp.Or(storeFiles(m, def, b.volumes), m.listen())
 	}
 	if err == nil {
-		err = measure(ctx, m.r.socket(m.id), b.volumes)
+		err = readSizes(ctx, m.r.socket(m.id), b.volumes)
 	}
 	if err != nil {
 		return err
@@ -243,7 +239,7 @@ func (p *proxmoxBackend) undefine(ctx context.Context, m *machine) error {
 	if err != nil {
 		return err
 	}
-	ours, foreign := ownKeys(c, m.id)
+	ours, foreign := redoubtKeys(c, m.id)
 	if !foreign {
 		return p.conn.Undefine(ctx, m.Domain)
 	}
@@ -254,9 +250,9 @@ func (p *proxmoxBackend) undefine(ctx context.Context, m *machine) error {
 	return nil
 }
 
-// ownKeys returns the keys that tie a VM to its order or to a network, and whether the VM owns a
+// redoubtKeys returns the keys that tie a VM to its order or to a network, and whether the VM owns a
 // volume on another storage.
-func ownKeys(c proxmox.Config, orderID string) (keys []string, foreign bool) {
+func redoubtKeys(c proxmox.Config, orderID string) (keys []string, foreign bool) {
 	for _, key := range slices.Sorted(maps.Keys(c)) {
 		if strings.Contains(c[key], orderID) || strings.HasPrefix(key, "net") {
 			keys = append(keys, key)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
@@ -60,11 +61,11 @@ func TestOnlyOurVMAndOurDisksAreRemoved(t *testing.T) {
 		p := nodeWith(t, map[string]string{"a/qemu-server/101.conf": ours + extra, "a/qemu-server/102.conf": "scsi0: local:102/a.raw"})
 		m := p.r.hold(record{Order: Order{ID: testOrder}, Domain: "101", Volumes: map[string]volume{"scsi0": {Export: "r"}}})
 		seen, err := m.look(t.Context())
-		if wantAll(t, seen.UnprotectedDisk.Problem, want); err != nil || want == "" && seen.UnprotectedDisk != (Finding{}) {
+		if got := seen.UnprotectedDisk.Problem; err != nil || !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%q: %v, %v", extra, seen, err)
 		}
 		c, _ := proxmox.ParseConfig(ours + extra)
-		if keys, foreign := ownKeys(c, testOrder); foreign != (extra != "") || !slices.Contains(keys, "args") || slices.Contains(keys, "ide2") {
+		if keys, foreign := redoubtKeys(c, testOrder); foreign != (extra != "") || !slices.Contains(keys, "args") || slices.Contains(keys, "ide2") {
 			t.Errorf("%q: %v, %v", extra, keys, foreign)
 		}
 		m.Domain = "102" // Its ID has been used again. There is no qm here, so running it would fail.
@@ -89,8 +90,22 @@ func TestTheTPMOfACopyOutlivesItsDefinition(t *testing.T) {
 	m.Started = 1
 	store("third")
 	state, err := m.collect(t.Context())
-	if err = errors.Join(err, measure(t.Context(), "", m.Volumes)); err != nil || !bytes.Equal(state.TPM[tpmDrive], []byte("second")) || m.Volumes[tpmDrive].Size != tpmStateSize {
+	if err = errors.Join(err, readSizes(t.Context(), "", m.Volumes)); err != nil || !bytes.Equal(state.TPM[tpmDrive], []byte("second")) || m.Volumes[tpmDrive].Size != proxmox.TPMSize {
 		t.Errorf("%q, %v, %v", state.TPM, m.Volumes, err)
+	}
+}
+
+func TestCardsAreCheckedAgainstTheirBridge(t *testing.T) {
+	sysfs := nodeWith(t, map[string]string{"vmbr0/mtu": "1500\n", "vmbr0/bridge/vlan_filtering": "0\n"}).conn.Root() + "/etc/pve/nodes"
+	def := qmSample(t, "windows")
+	def.Config += "net2: virtio,bridge=vmbr0,mtu=1400,trunks=1-9\n"
+	b, _ := qmBuilt(t, def, Order{})
+	for _, n := range b.needs {
+		b.fitBridge(n, sysfs)
+	}
+	wantAll(t, b.refusal().Error(), "no bridge vmbr1", "net2 has VLAN trunks")
+	if len(b.Lacks) != 2 || b.config["net0"]["mtu"] != "" || b.config["net2"]["mtu"] != "1400" {
+		t.Error(b.Lacks, b.config)
 	}
 }
 

@@ -63,20 +63,20 @@ type qmRule struct {
 	values map[string]*regexp.Regexp // by name, as in properties; nil if it is dropped without a note
 }
 
-func whole(pattern string) *regexp.Regexp { return regexp.MustCompile(`^(?:` + pattern + `)$`) }
+func anchored(pattern string) *regexp.Regexp { return regexp.MustCompile(`^(?:` + pattern + `)$`) }
 
 var qmRules = sync.OnceValue(func() (rules []qmRule) {
 	expand := strings.NewReplacer("TEXT", `[A-Za-z0-9+/]{1,200}={0,2}`, "LABEL", `([\w.-]|%(20|2B|2F|3A)){1,40}`, "CARD", cardModels)
 	for line := range strings.Lines(strings.TrimSpace(expand.Replace(qmAllowList))) {
 		words := strings.Fields(line)
-		rule := qmRule{keys: whole(words[0]), values: map[string]*regexp.Regexp{}}
+		rule := qmRule{keys: anchored(words[0]), values: map[string]*regexp.Regexp{}}
 		for _, word := range words[1:] {
 			name, pattern, _ := strings.Cut(word, "=")
 			if first, ok := strings.CutPrefix(name, "*"); ok {
 				rule.first, name = first, ""
 			}
 			if rule.values[name] = nil; pattern != "-" {
-				rule.values[name] = whole(pattern)
+				rule.values[name] = anchored(pattern)
 			}
 		}
 		rules = append(rules, rule)
@@ -86,9 +86,9 @@ var qmRules = sync.OnceValue(func() (rules []qmRule) {
 
 var cardWithAddress = regexp.MustCompile(`(^|,)(` + cardModels + `)=`)
 
-// sift returns what is allowed of a setting, or nil if its key is not allowed. It notes the rest
+// filterSetting returns what is allowed of a setting, or nil if its key is not allowed. It notes the rest
 // without the values, which may be secret.
-func (f *Fit) sift(key, value string) properties {
+func (f *Fit) filterSetting(key, value string) properties {
 	i := slices.IndexFunc(qmRules(), func(r qmRule) bool { return r.keys.MatchString(key) })
 	if i < 0 {
 		if !qmIgnored.MatchString(key) {

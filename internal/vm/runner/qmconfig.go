@@ -47,10 +47,10 @@ type qmBuilder struct {
 }
 
 var (
-	isDrive    = whole(`(ide|sata|scsi|virtio|efidisk|tpmstate|unused)\d+`).MatchString
-	bridgeForm = whole(`[\w.-]{1,32}`)
+	isDrive    = anchored(`(ide|sata|scsi|virtio|efidisk|tpmstate|unused)\d+`).MatchString
+	bridgeForm = anchored(`[\w.-]{1,32}`)
 	notInName  = regexp.MustCompile(`[^A-Za-z0-9]+`)
-	dnsName    = whole(`[A-Za-z0-9]+((-+|\.)[A-Za-z0-9]+)*`)
+	dnsName    = anchored(`[A-Za-z0-9]+((-+|\.)[A-Za-z0-9]+)*`)
 )
 
 // build leaves the configuration empty if the definition is of a kind that Proxmox cannot start.
@@ -68,7 +68,7 @@ func (b *qmBuilder) build() (err error) {
 		return err
 	}
 	for _, key := range slices.Sorted(maps.Keys(b.home)) {
-		switch p := b.sift(key, b.home[key]); {
+		switch p := b.filterSetting(key, b.home[key]); {
 		case p == nil:
 		case isDrive(key):
 			b.drive(key, p)
@@ -80,11 +80,16 @@ func (b *qmBuilder) build() (err error) {
 			b.config[key] = p
 		}
 	}
-	b.identify()
+	b.setIdentity()
 	b.platform()
-	b.shrink()
+	b.applyLimits()
 	b.boot()
-	b.disconnectSpareMembers()
+	connected := map[[3]string]bool{}
+	for _, key := range b.cards() {
+		if p := b.config[key]; b.isSpareMember(connected, b.observed, p["macaddr"], p["tag"], p["bridge"]) {
+			p["link_down"] = "1"
+		}
+	}
 	b.noteMissingState(b.observed)
 	for _, line := range b.observed.Differences {
 		b.leaveOut("%s", line)
@@ -128,8 +133,8 @@ func (b *qmBuilder) hasDevice(kind string) bool {
 
 func (b *qmBuilder) defaultProof() Proof { return bestProof(b.def, b.reports, b.hasDevice("channel")) }
 
-// identify sets the name and the IDs. A test's copy differs from the original in all of them.
-func (b *qmBuilder) identify() {
+// setIdentity sets the name and the IDs. A test's copy differs from the original in all of them.
+func (b *qmBuilder) setIdentity() {
 	name := cmp.Or(b.home["name"], b.Group)
 	if b.Test != "" {
 		name += "-" + b.Test
@@ -153,9 +158,9 @@ func (b *qmBuilder) identify() {
 }
 
 var (
-	hotplugForm = whole(`[01]|((network|disk|usb|cpu|memory|cloudinit)(,|$)){1,6}`)
-	machineForm = whole(`(?:pc|q35|pc-(?:i440fx|q35)-(\d+)\.\d+)(?:\+pve\d+)?`)
-	modelForm   = whole(`\w[\w.-]*`)
+	hotplugForm = anchored(`[01]|((network|disk|usb|cpu|memory|cloudinit)(,|$)){1,6}`)
+	machineForm = anchored(`(?:pc|q35|pc-(?:i440fx|q35)-(\d+)\.\d+)(?:\+pve\d+)?`)
+	modelForm   = anchored(`\w[\w.-]*`)
 )
 
 // platform maps the machine type and the CPU.
@@ -174,6 +179,10 @@ func (b *qmBuilder) platform() {
 		b.lack("a Proxmox runner needs a machine type of version 10.0 or later, not %s: choose one with %s", machine, mapCommand("machine."+b.homeMachine, newest))
 	}
 	b.set("machine", machine)
+	// qm adds this for VMs from before it recorded "meta", so that their network cards keep their names. The copy gets a new "meta".
+	if b.def.Kind == vm.Proxmox && b.home["meta"] == "" && b.homeMachine == "q35" && b.get("ostype") == "l26" {
+		b.args = append(b.args, "-global", "ICH9-LPC.acpi-pci-hotplug-with-bridge-support=off")
+	}
 	if typ := b.Mapping["type"]; typ != "" {
 		b.set("kvm", map[string]string{"kvm": "1", "qemu": "0"}[typ])
 	}
@@ -188,24 +197,10 @@ func (b *qmBuilder) platform() {
 	default:
 		b.set("cpu", model)
 	}
-	b.filterList("cpu", "flags", func(flag string) bool {
-		name, isHyperV := strings.CutPrefix(flag, "+hv-")
-		return !isHyperV || b.Mapping.dropping(name) == ""
-	})
 }
 
-// filterList removes items from a property that is a list, and the property with its last item.
-func (b *qmBuilder) filterList(key, name string, keep func(item string) bool) {
-	items := slices.DeleteFunc(strings.Split(b.config[key][name], ";"), func(item string) bool { return item == "" || !keep(item) })
-	if len(items) > 0 {
-		b.config[key][name] = strings.Join(items, ";")
-	} else if delete(b.config[key], name); len(b.config[key]) == 0 {
-		delete(b.config, key)
-	}
-}
-
-// shrink applies the mapping's limits, and removes the settings that were made for the larger machine.
-func (b *qmBuilder) shrink() {
+// applyLimits applies the mapping's limits, and removes the settings that were made for the larger machine.
+func (b *qmBuilder) applyLimits() {
 	if limit, err := config.ParseSize(b.Mapping["memory"]); err == nil && limit > 0 && b.memory() > int64(limit) {
 		b.leaveOut("memory: %d MiB become %d MiB", b.memory()>>20, int64(limit)>>20)
 		b.set("memory", strconv.FormatInt(int64(limit)>>20, 10))
@@ -323,7 +318,12 @@ func (b *qmBuilder) boot() {
 	if i := slices.IndexFunc(order, isFixed); i >= 0 && order[i] != "" && b.config[order[i]] == nil {
 		b.risk("the VM boots from %s, which the runner does not have: protect that disk, or change the boot order on the protected host", order[i])
 	}
-	b.filterList("boot", "order", func(key string) bool { return b.config[key] != nil })
+	if boot := b.config["boot"]; boot["order"] != "" {
+		boot["order"] = strings.Join(slices.DeleteFunc(order, func(key string) bool { return b.config[key] == nil }), ";")
+		if boot["order"] == "" {
+			delete(b.config, "boot")
+		}
+	}
 }
 
 // addArguments adds what qm has no setting for. None of their text comes from the definition.

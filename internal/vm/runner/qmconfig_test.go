@@ -78,12 +78,21 @@ func TestAProxmoxVMKeepsItsHardware(t *testing.T) {
 	}
 }
 
+func TestAnOldProxmoxVMKeepsTheNamesOfItsCards(t *testing.T) {
+	for meta, want := range map[string]bool{"": true, "meta: creation-qemu=6.1.0\n": false} {
+		_, c := qmBuilt(t, &vm.Definition{Kind: vm.Proxmox, Config: meta + "machine: q35\nostype: l26\n"}, Order{})
+		if strings.Contains(c["args"], "bridge-support=off") != want {
+			t.Errorf("%q: %s", meta, c["args"])
+		}
+	}
+}
+
 func TestAProxmoxVMIsMapped(t *testing.T) {
 	b, c := qmBuilt(t, qmSample(t, "windows"), Order{Mapping: Mapping{"network.vmbr0": "bridge:dr", "vlan.10": "20", "vlan.vmbr1": "30", "machine.*": "q35",
-		"cpu.*": "host-model", "type": "qemu", "hyperv.vapic": "off", "memory": "1GiB", "cpus": "3", "path./iso": "/mnt", "ready": "serial:login", "subnet.10.0.0.0/24": "10.1.0.0/24"}})
+		"cpu.*": "host-model", "type": "qemu", "memory": "1GiB", "cpus": "3", "path./iso": "/mnt", "ready": "serial:login", "subnet.10.0.0.0/24": "10.1.0.0/24"}})
 	wantSettings(t, c, proxmox.Config{
 		"net0": "virtio,bridge=dr,macaddr=BC:24:11:00:00:01,mtu=9000,tag=20", "net1": "e1000e,bridge=vmbr1,macaddr=BC:24:11:00:00:02,tag=30",
-		"machine": "q35", "cpu": "max,flags=+aes", "kvm": "0", "memory": "1024", "balloon": "", "cores": "3", "sockets": "",
+		"machine": "q35", "cpu": "max,flags=+hv-evmcs;+aes", "kvm": "0", "memory": "1024", "balloon": "", "cores": "3", "sockets": "",
 	})
 	wantAll(t, c["args"], "'chardev.serial0.logfile=/a, b/serial'", "-smbios 'type=11,value=", "10.1.0.0/24")
 	if b.volumes["ide2"].File != "/mnt/setup.iso" {
@@ -105,7 +114,7 @@ func TestATestOnProxmoxHasOnlyItsOwnBridge(t *testing.T) {
 }
 
 // Everything in the sample that leads to the host has the word HOST.
-func TestNothingOfAProxmoxHostIsTakenOver(t *testing.T) {
+func TestProxmoxHostResourcesAreDropped(t *testing.T) {
 	b, c := qmBuilt(t, qmSample(t, "hostile"), Order{})
 	if strings.Contains(c.String(), "HOST") || strings.Contains(strings.Join(b.LeftOut, ""), "HOST") {
 		t.Error(c, b.LeftOut)
@@ -115,7 +124,7 @@ func TestNothingOfAProxmoxHostIsTakenOver(t *testing.T) {
 	wantAll(t, strings.Join(b.Lacks, ";"), "network.user=bridge:NAME")
 }
 
-func TestWhatProxmoxCannotStartIsNamed(t *testing.T) {
+func TestProxmoxReportsUnstartableVMs(t *testing.T) {
 	old, unbootable := qmSample(t, "windows"), qmSample(t, "windows")
 	old.Config += "machine: pc-q35-9.2+pve1\n"
 	unbootable.Config += "boot: order=ide2;scsi1;scsi0\n"
@@ -158,7 +167,7 @@ func FuzzProxmoxConfig(f *testing.F) {
 			first, _, _ := strings.Cut(value, ",")
 			_, isVolume := b.volumes[key]
 			hasPath := strings.Contains(value, "/") && !slices.Contains([]string{"args", "rng0", "smbios1"}, key)
-			if hasPath || value == "" || value[0] == '-' || isDrive(key) && !isVolume && first != "none" {
+			if hasPath || value == "" || value[0] == '-' && key != "args" || isDrive(key) && !isVolume && first != "none" {
 				t.Errorf("%s: %q", key, value)
 			}
 		}

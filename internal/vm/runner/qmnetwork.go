@@ -5,9 +5,39 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
 
 	"github.com/redoubt-dr/redoubt"
 )
+
+// fitBridge checks a bridge in sysfs against the cards that use it, because qm does so only when the VM starts.
+func (b *qmBuilder) fitBridge(n need, sysfs string) {
+	read := func(name string) string {
+		text, _ := os.ReadFile(filepath.Join(sysfs, n.name, name)) // Open vSwitch has no folder "bridge"
+		return strings.TrimSpace(string(text))
+	}
+	limit, err := strconv.Atoi(read("mtu"))
+	if err != nil {
+		b.lack("the runner has no bridge %s: choose another network for the VM with %s", n.name, mapCommand(n.key, "bridge:NAME"))
+		return
+	}
+	for _, key := range b.cards() {
+		card := b.config[key]
+		if card["bridge"] != n.name {
+			continue
+		}
+		if mtu, _ := strconv.Atoi(card["mtu"]); mtu > limit {
+			b.leaveOut("%s: the MTU %d becomes %d, which is that of bridge %s", key, mtu, limit, n.name)
+			delete(card, "mtu")
+		}
+		if card["trunks"] != "" && read("bridge/vlan_filtering") == "0" {
+			b.lack("network card %s has VLAN trunks, and bridge %s is not VLAN aware: enable that, or choose another with %s", key, n.name, mapCommand(n.key, "bridge:NAME"))
+		}
+	}
+}
 
 // startNetwork makes a bridge without an uplink. It sets the bridge up again if it exists, because
 // an earlier attempt may have been interrupted.

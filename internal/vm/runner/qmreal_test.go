@@ -81,7 +81,7 @@ func (r *realRunner) await(want State) (report Report) {
 
 func TestRealProxmoxKeepsACopyRunning(t *testing.T) {
 	def := qmSample(t, "windows")
-	def.Config = strings.Replace(def.Config, ",mtu=9000", "", 1) + "cpu: x86-64-v2-AES\n"
+	def.Config += "cpu: x86-64-v2-AES\n"
 	r := newRealRunner(t, def)
 	node, id := r.node, r.node.ID(0)
 	r.order.Mapping["subnet.10.0.0.0/24"] = "10.1.0.0/24"
@@ -96,6 +96,12 @@ func TestRealProxmoxKeepsACopyRunning(t *testing.T) {
 			t.Error("qm accepts", refused)
 		}
 	}
+
+	// The VM reaches its disks again after a restart of the daemon.
+	r.must(r.Close())
+	r.open()
+	node.Run("sh", "-c", `echo 'qemu-io -d scsi0 "write -P 65 0 512"' | qm monitor $0`, id)
+	wantAll(t, node.Run("head", "-c", "4", node.Dir+"/disk"), "AAAA")
 
 	// Only a crash is reported as one. After a reboot, qm can start the VM without an order.
 	node.Run("sh", "-c", `kill -9 $(cat /run/qemu-server/$0.pid)`, id)

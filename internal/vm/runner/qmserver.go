@@ -73,18 +73,3 @@ func (b *qmBuilder) translateServer() error {
 	}
 	return nil
 }
-
-// disconnectSpareMembers has the same purpose as builder.disconnectSpareMembers.
-func (b *qmBuilder) disconnectSpareMembers() {
-	connected := map[[3]string]bool{}
-	for _, key := range b.cards() {
-		p := b.config[key]
-		bond := b.observed.Bonds[p["macaddr"]]
-		link := [3]string{bond, p["bridge"], p["tag"]}
-		if bond != "" && connected[link] {
-			p["link_down"] = "1"
-			b.noteSpareMember(p["macaddr"], bond)
-		}
-		connected[link] = true
-	}
-}

@@ -1,7 +1,6 @@
 package runner
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -16,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/disk/nbdclient"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/internal/vm/proxmox"
 )
 
 // qm accepts only volumes of a storage as drives. The storage that has ours is
@@ -25,8 +25,7 @@ const (
 	volumeDir   = "/run/redoubt-volumes"
 
 	// efiTemplate has UEFI variables without Secure Boot keys.
-	efiTemplate  = "/usr/share/pve-edk2-firmware/OVMF_VARS_4M.fd"
-	tpmStateSize = 4 << 20
+	efiTemplate = "/usr/share/pve-edk2-firmware/OVMF_VARS_4M.fd"
 )
 
 // A volume is an NBD export or a file. docs/internals/formats/runner.md has the format.
@@ -69,8 +68,8 @@ func (p *proxmoxBackend) unpublish(m *machine) error {
 
 // addStorage adds our storage to the cluster unless it is there.
 func (p *proxmoxBackend) addStorage(ctx context.Context) error {
-	p.adding.Lock()
-	defer p.adding.Unlock()
+	p.storageMu.Lock()
+	defer p.storageMu.Unlock()
 	if _, err := p.conn.Run(ctx, "pvesm", "status", "--storage", storageName); err == nil {
 		return nil
 	}
@@ -100,7 +99,7 @@ func storeFiles(m *machine, def *vm.Definition, volumes map[string]volume) (err 
 		}
 	}
 	if file := volumes[tpmDrive].File; isNew(file) {
-		files[file] = make([]byte, max(tpmStateSize, len(def.TPM[tpmDrive])))
+		files[file] = make([]byte, max(proxmox.TPMSize, len(def.TPM[tpmDrive])))
 		copy(files[file], def.TPM[tpmDrive])
 	}
 	for file, content := range files {
@@ -109,8 +108,8 @@ func storeFiles(m *machine, def *vm.Definition, volumes map[string]volume) (err 
 	return err
 }
 
-// measure fills in the sizes, which Proxmox asks for before it accepts a volume.
-func measure(ctx context.Context, socket string, volumes map[string]volume) error {
+// readSizes fills in the sizes, which Proxmox asks for before it accepts a volume.
+func readSizes(ctx context.Context, socket string, volumes map[string]volume) error {
 	for drive, v := range volumes {
 		if v.File != "" {
 			st, err := os.Stat(v.File)
@@ -138,20 +137,11 @@ func (*proxmoxBackend) state(m *machine) (vm.State, error) {
 	if file == "" {
 		return vm.State{}, nil
 	}
-	var last []byte
-	for range 10 { // swtpm writes in place, so a single read may be torn
-		content, err := os.ReadFile(file)
-		if err != nil {
-			return vm.State{}, err
-		}
-		if content = bytes.TrimRight(content, "\x00"); len(content) == 0 {
-			return vm.State{}, nil
-		} else if bytes.Equal(content, last) {
-			return vm.State{TPM: map[string][]byte{tpmDrive: content}}, nil
-		}
-		last = content
+	content, err := proxmox.ReadTPM(func() ([]byte, error) { return os.ReadFile(file) })
+	if len(content) == 0 {
+		return vm.State{}, err
 	}
-	return vm.State{}, fmt.Errorf("the TPM's state keeps changing: %w", redoubt.ErrUnavailable)
+	return vm.State{TPM: map[string][]byte{tpmDrive: content}}, nil
 }
 
 func (*proxmoxBackend) unprotectedDisk(m *machine, d *libvirt.Domain) Finding {

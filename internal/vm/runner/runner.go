@@ -35,9 +35,8 @@ const announceTimeout = 5 * time.Second
 // Options are what a Runner needs; all are required.
 type Options struct {
 	Hypervisor hypervisor.Hypervisor
-	Libvirt    *libvirt.Conn // only if Hypervisor is nil
-	Dir        string        // for the files of machines, which QEMU reads; made when first needed
-	RunDir     string        // for sockets
+	Dir        string // for the files of machines, which QEMU reads; made when first needed
+	RunDir     string // for sockets
 	TPMDir     string
 	Admit      func(socket string) error // lets QEMU connect
 	Dial       func(ctx context.Context, node string) (net.Conn, error)
@@ -53,7 +52,8 @@ type Options struct {
 type Runner struct {
 	o          Options
 	backend    backend
-	machines   sync.Map // *machine, by Order.ID
+	libvirt    *libvirt.Conn // nil on Proxmox
+	machines   sync.Map      // *machine, by Order.ID
 	networks   sync.Mutex
 	complaints complaint.Causes
 	probes     probes
@@ -64,13 +64,11 @@ var idForm = regexp.MustCompile(`^[A-Z2-7]{16}$`)
 // Open serves their disks again to the machines of an earlier life.
 func Open(o Options) *Runner {
 	r := &Runner{o: o}
-	switch h := o.Hypervisor.(type) {
-	case *proxmox.Conn:
-		r.backend = &proxmoxBackend{r: r, conn: h, volumes: volumeDir}
-	case *libvirt.Conn:
-		r.o.Libvirt, r.backend = h, libvirtBackend{r, h}
-	default:
-		r.o.Hypervisor, r.backend = o.Libvirt, libvirtBackend{r, o.Libvirt}
+	if conn, ok := o.Hypervisor.(*proxmox.Conn); ok {
+		r.backend = &proxmoxBackend{r: r, conn: conn, volumes: volumeDir}
+	} else {
+		r.libvirt, _ = o.Hypervisor.(*libvirt.Conn)
+		r.backend = libvirtBackend{r, r.libvirt}
 	}
 	folders, _ := os.ReadDir(o.Dir) // Fit says what is wrong with it
 	for _, f := range folders {

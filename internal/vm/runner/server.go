@@ -55,18 +55,22 @@ func (b *builder) equipServer() {
 func (b *builder) disconnectSpareMembers() {
 	connected := map[[3]string]bool{}
 	for _, nic := range b.domain.FindElements("devices/interface") {
-		bond := b.observed().Bonds[attr(nic, "mac", "address")]
-		link := [3]string{bond, attr(nic, "source", "network"), attr(nic, "source", "bridge")}
-		if bond != "" && connected[link] {
+		if b.isSpareMember(connected, b.observed(), attr(nic, "mac", "address"), attr(nic, "source", "network"), attr(nic, "source", "bridge")) {
 			b.expect(add(nic, "link", "state", "down"))
-			b.noteSpareMember(attr(nic, "mac", "address"), bond)
 		}
-		connected[link] = true
 	}
 }
 
-func (f *Fit) noteSpareMember(mac, bond string) {
-	f.leaveOut("network card %s is disconnected, because another member of the LACP bond %s is on the same network", mac, bond)
+// isSpareMember adds a card to connected, and reports whether its bond already has one on that network.
+func (f *Fit) isSpareMember(connected map[[3]string]bool, o *vm.Observed, mac, network, bridge string) bool {
+	bond := o.Bonds[mac]
+	link := [3]string{bond, network, bridge}
+	if bond != "" && connected[link] {
+		f.leaveOut("network card %s is disconnected, because another member of the LACP bond %s is on the same network", mac, bond)
+		return true
+	}
+	connected[link] = true
+	return false
 }
 
 // readsReports reports whether the guest sends boot reports, and can have the port for them.

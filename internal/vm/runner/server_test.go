@@ -19,7 +19,7 @@ import (
 func TestTheCopyOfAServerBoots(t *testing.T) {
 	h := virt.NewHost(t)
 	h.AddNetwork("dr")
-	r := Open(Options{Libvirt: libvirt.New(h.Socket), Dir: h.Dir + "/machines", RunDir: h.Dir})
+	r := Open(Options{Hypervisor: libvirt.New(h.Socket), Dir: h.Dir + "/machines", RunDir: h.Dir})
 	guest := virt.BuildCounter(t)
 	must := func(err error) {
 		if t.Helper(); err != nil {
