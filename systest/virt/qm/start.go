@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"log"
@@ -34,10 +33,6 @@ func start(id string, config settings) {
 	args = append(args, "-m", cmp.Or(config["memory"], "512"), "-uuid", properties(config["smbios1"])["uuid"])
 	for _, key := range slices.Sorted(maps.Keys(config)) {
 		switch p := properties(config[key]); {
-		case key == "smbios1" && p["family"] != "":
-			args = append(args, "-smbios", "type=1,family="+string(must(base64.StdEncoding.DecodeString(p["family"]))))
-		case key == "serial0":
-			args = append(args, "-chardev", "socket,id=serial0,server=on,wait=off,path="+base+".serial0", "-device", "isa-serial,chardev=serial0")
 		case key == "agent" && cmp.Or(p["enabled"], p["file"]) == "1":
 			args = append(args, "-chardev", "socket,id=qga0,server=on,wait=off,path="+base+".qga",
 				"-device", "virtio-serial", "-device", "virtserialport,chardev=qga0,name=org.qemu.guest_agent.0")
