@@ -116,7 +116,7 @@ func (v *runningView) unlessEnded(err error) error {
 		return errEnded
 	case r.Proxmox != nil && r.revoked(): // as it is whenever Proxmox wants the VM's lock
 		return redoubt.NewRemoteError(errEnded.Error(), errEnded, capture.ErrBusy)
-	case r.Proxmox != nil && errors.Is(err, syscall.EPERM):
+	case r.Proxmox != nil && errors.Is(err, syscall.EINVAL): // NBD has no EACCES
 		return errBroken
 	}
 	return err
