@@ -402,7 +402,7 @@ var tiers = []*group{
 	{
 		tier: platform,
 		tests: map[string]string{
-			"internal/vm/snapshot": `TestProxmoxCuts TestProxmoxCutsAreExact TestProxmoxCutsGiveWay TestProxmoxCutsOfAStoppedVM
+			"internal/vm/snapshot": `TestProxmoxCuts TestProxmoxCutsAreExact TestProxmoxCutsFailOvertakenReads TestProxmoxCutsGiveWay TestProxmoxCutsOfAStoppedVM
 				TestProxmoxCutsRefuseUnknownGraphs TestProxmoxCutsSurviveCrashes TestProxmoxGuestOutlastsScratchSpace`,
 		},
 		code: []string{"internal/vm/snapshot/", "internal/vm/storage/", "internal/vm/proxmox/", "internal/disk/nbdclient/"},
