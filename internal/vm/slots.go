@@ -14,7 +14,7 @@ import (
 // See docs/internals/formats/machine.md.
 const (
 	magic      = "RDBTMACH"
-	version    = 1
+	version    = 2
 	block      = 4096
 	slotSize   = 128 << 20
 	headerSize = 32 // without its checksum
@@ -228,9 +228,12 @@ func aligned(n int) int { return (n + block - 1) / block * block }
 func pad(b []byte) []byte { return append(b, make([]byte, aligned(len(b))-len(b))...) }
 
 func encode(d *Definition) (h header, body []byte, err error) {
-	h = header{Magic: [8]byte([]byte(magic)), Version: version}
+	h = header{Magic: [8]byte([]byte(magic)), Version: 1}
 	if d == nil {
 		return h, nil, nil
+	}
+	if d.Kind != Libvirt { // Redoubt 0.3.0 ignores the kind
+		h.Version = version
 	}
 	files := d.files()
 	for _, f := range files {

@@ -123,6 +123,14 @@ func TestDamageIsReportedAndReplaced(t *testing.T) {
 	}
 }
 
+func TestOnlyAProxmoxVMNeedsVersionTwo(t *testing.T) {
+	for kind, want := range map[Kind]uint32{Libvirt: 1, Proxmox: 2} {
+		if h, _, err := encode(&Definition{Kind: kind}); err != nil || h.Version != want {
+			t.Errorf("kind %q: got version %d, %v; want %d", kind, h.Version, err, want)
+		}
+	}
+}
+
 func TestANewerVersionIsLeftAlone(t *testing.T) {
 	im := newImage(t)
 	b, err := binary.Append(nil, binary.BigEndian, header{Magic: [8]byte([]byte(magic)), Version: version + 1, Serial: 1})
