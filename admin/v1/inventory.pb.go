@@ -279,12 +279,9 @@ type InventoryMachine struct {
 	Warnings         []string         `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`                                          // of the latest ProtectMachine, until the host's daemon restarts
 	Capture          string           `protobuf:"bytes,11,opt,name=capture,proto3" json:"capture,omitempty"`                                            // "continuous" or "snapshot"; empty if it has no group
 	SnapshotPossible bool             `protobuf:"varint,12,opt,name=snapshot_possible,json=snapshotPossible,proto3" json:"snapshot_possible,omitempty"` // it has no group, and snapshot capture can protect it, even if it is "blocked"
-	// Only a Proxmox VM has the following.
-	Title         string   `protobuf:"bytes,13,opt,name=title,proto3" json:"title,omitempty"` // its name in Proxmox
-	Pool          string   `protobuf:"bytes,14,opt,name=pool,proto3" json:"pool,omitempty"`
-	Tags          []string `protobuf:"bytes,15,rep,name=tags,proto3" json:"tags,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Title            string           `protobuf:"bytes,13,opt,name=title,proto3" json:"title,omitempty"`                                                // of a Proxmox VM: its name in Proxmox
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *InventoryMachine) Reset() {
@@ -406,20 +403,6 @@ func (x *InventoryMachine) GetTitle() string {
 		return x.Title
 	}
 	return ""
-}
-
-func (x *InventoryMachine) GetPool() string {
-	if x != nil {
-		return x.Pool
-	}
-	return ""
-}
-
-func (x *InventoryMachine) GetTags() []string {
-	if x != nil {
-		return x.Tags
-	}
-	return nil
 }
 
 // InventoryDisk is a disk of a VM.
@@ -800,7 +783,7 @@ const file_admin_v1_inventory_proto_rawDesc = "" +
 	"manageHint\x12\x1e\n" +
 	"\n" +
 	"hypervisor\x18\v \x01(\tR\n" +
-	"hypervisor\"\xb8\x03\n" +
+	"hypervisor\"\x90\x03\n" +
 	"\x10InventoryMachine\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x1e\n" +
@@ -819,9 +802,7 @@ const file_admin_v1_inventory_proto_rawDesc = "" +
 	" \x03(\tR\bwarnings\x12\x18\n" +
 	"\acapture\x18\v \x01(\tR\acapture\x12+\n" +
 	"\x11snapshot_possible\x18\f \x01(\bR\x10snapshotPossible\x12\x14\n" +
-	"\x05title\x18\r \x01(\tR\x05title\x12\x12\n" +
-	"\x04pool\x18\x0e \x01(\tR\x04pool\x12\x12\n" +
-	"\x04tags\x18\x0f \x03(\tR\x04tags\"\x93\x01\n" +
+	"\x05title\x18\r \x01(\tR\x05title\"\x93\x01\n" +
 	"\rInventoryDisk\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x1c\n" +

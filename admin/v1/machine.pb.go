@@ -45,7 +45,7 @@ type Machine struct {
 	// this, and version 0.3.0 does not.
 	ProblemKind   string `protobuf:"bytes,23,opt,name=problem_kind,json=problemKind,proto3" json:"problem_kind,omitempty"`
 	Server        bool   `protobuf:"varint,24,opt,name=server,proto3" json:"server,omitempty"`        // the machine is the protected host itself, and not one of its VMs
-	Hypervisor    string `protobuf:"bytes,25,opt,name=hypervisor,proto3" json:"hypervisor,omitempty"` // as in HostInventory; only its host reports this
+	Hypervisor    string `protobuf:"bytes,25,opt,name=hypervisor,proto3" json:"hypervisor,omitempty"` // as in HostInventory
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

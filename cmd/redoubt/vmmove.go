@@ -56,9 +56,7 @@ moves the disks, and continues after Ctrl-C or a restart. The command does not w
 			if f.Settings, err = assignments(c, g.settings); err != nil {
 				return err
 			}
-			if len(args) == 0 && host != "" {
-				return a.protectManyRemotely(c, host, many, f)
-			} else if len(args) == 0 {
+			if len(args) == 0 {
 				return a.protectMany(c, many, f, noWait)
 			} else if host != "" {
 				return a.moveRemotely(c, host, args[0], f, noWait)
@@ -88,7 +86,7 @@ moves the disks, and continues after Ctrl-C or a restart. The command does not w
 	}
 	c.Flags().StringVar(&many.Pool, "pool", "", "on Proxmox, protect the VMs of this `POOL`")
 	c.Flags().StringVar(&many.Tag, "tag", "", "on Proxmox, protect the VMs with this `TAG`")
-	for _, other := range []string{"accept-disks", "cancel", "delete-originals", "exclude", "forget-originals", "group", "limit", "overwrite", "to", "volume-group"} {
+	for _, other := range []string{"accept-disks", "cancel", "delete-originals", "exclude", "forget-originals", "group", "host", "limit", "overwrite", "to", "volume-group"} {
 		c.MarkFlagsMutuallyExclusive("pool", "tag", other)
 	}
 	return c

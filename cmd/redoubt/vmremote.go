@@ -77,10 +77,6 @@ func checkedProtect(daemon *admin.Client, ctx context.Context, q *adminv1.Protec
 	return daemon.ProtectMachine(ctx, q)
 }
 
-func (f moveFlags) request(host, name string) *adminv1.ProtectMachineRequest {
-	return &adminv1.ProtectMachineRequest{Host: host, Name: name, Group: f.Group, Exclude: f.Exclude, Labels: f.Labels, DryRun: f.DryRun, Cancel: f.cancel, Capture: f.Capture, Interval: f.Interval}
-}
-
 // moveRemotely has the daemon of a host protect or release one of its VMs, as the command's name says.
 func (a *app) moveRemotely(c *cobra.Command, host, name string, f moveFlags, noWait bool) error {
 	err := refuseWithHost(c, "to", "volume-group", "limit", "set", "format", "accept-disks", "delete-originals", "forget-originals")
@@ -92,7 +88,8 @@ func (a *app) moveRemotely(c *cobra.Command, host, name string, f moveFlags, noW
 	if releases {
 		r, err = ask(ctx, a, (*admin.Client).ReleaseMachine, &adminv1.ReleaseMachineRequest{Host: host, Name: name, DryRun: f.DryRun, Cancel: f.cancel})
 	} else {
-		r, err = ask(ctx, a, checkedProtect, f.request(host, name))
+		r, err = ask(ctx, a, checkedProtect, &adminv1.ProtectMachineRequest{
+			Host: host, Name: name, Group: f.Group, Exclude: f.Exclude, Labels: f.Labels, DryRun: f.DryRun, Cancel: f.cancel, Capture: f.Capture, Interval: f.Interval})
 	}
 	if err != nil {
 		return err

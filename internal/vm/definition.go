@@ -35,6 +35,14 @@ const Proxmox Kind = "proxmox"
 // ProxmoxTPM is the key in State.TPM of a Proxmox VM's TPM volume, without its trailing zeros.
 const ProxmoxTPM = "tpmstate0"
 
+// Choose returns the text for the kind's hypervisor.
+func (k Kind) Choose(forLibvirt, forProxmox string) string {
+	if k == Proxmox {
+		return forProxmox
+	}
+	return forLibvirt
+}
+
 // Check returns an error that wraps redoubt.ErrVersion unless this version knows the kind.
 func (k Kind) Check() error {
 	if k != Libvirt && k != Proxmox {

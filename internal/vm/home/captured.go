@@ -49,11 +49,11 @@ var (
 )
 
 func (h *Host) machine(id uuid.UUID) snapshot.Capturer {
-	l, virt := h.Config.Libvirt, h.hypervisor()
-	if virt.Kind() == vm.Proxmox {
+	l := h.Config.Libvirt
+	if h.Hypervisor.Kind() == vm.Proxmox {
 		l.Scratch = cmp.Or(l.Scratch, proxmoxScratchDir)
 	}
-	return snapshot.For(virt, snapshot.Options{UUID: id, ScratchDir: l.ScratchDir(), RunDir: h.Config.RunDir, Group: l.Group,
+	return snapshot.For(h.Hypervisor, snapshot.Options{UUID: id, ScratchDir: l.ScratchDir(), RunDir: h.Config.RunDir, Group: l.Group,
 		InCluster: len(l.Cluster) > 0, Logger: h.Logger.With("vm", id.String())})
 }
 
@@ -96,7 +96,7 @@ func (k *Reconciler) readyMachine(ctx context.Context) (snapshot.Capturer, error
 		return nil, redoubt.NewRemoteError("the VM's definition has not been copied yet", capture.ErrBusy)
 	}
 	d, err := k.domain(ctx)
-	if node := k.otherNode(err); node != "" {
+	if node := otherNode(err); node != "" {
 		return nil, &redoubt.Error{Op: "take a snapshot of VM", Object: k.records.now().Name, Err: redoubt.NewRemoteError("the VM has moved to node "+node+", which has not taken over its protection", capture.ErrBusy),
 			Hint: "join that node to the site under the name " + node + ", and run redoubt doctor there; or migrate the VM back"}
 	} else if err != nil {
@@ -189,7 +189,7 @@ func (k *Reconciler) findCaptured(ctx context.Context) (*libvirt.Domain, error) 
 	domain, exclude := k.host.Groups.CapturedVM(string(k.id))
 	id, err := uuid.Parse(domain)
 	if err != nil {
-		return nil, trouble("of group "+string(k.id), "set capture.vm to the output of virsh domuuid", "the group's settings name no VM")
+		return nil, trouble("of group "+string(k.id), k.virt.Kind().Choose("set capture.vm to the output of virsh domuuid", "remove the group, and run redoubt vm protect"), "the group's settings name no VM")
 	}
 	d, err := k.virt.Find(ctx, id)
 	capturing := k.group.MayWrite() == nil

@@ -40,7 +40,7 @@ func (k *Reconciler) evict(ctx context.Context, d *libvirt.Domain) error {
 		}
 		d.State, d.Live = libvirt.Off, d.Config
 	}
-	if ours && !k.records.now().Evicted {
+	if ours && !k.records.now().Evicted && d.Kind != vm.Proxmox {
 		err = errors.Join(err, k.renewGenerationID(ctx, d))
 	}
 	if err := errors.Join(err, k.stopClones(ctx, !k.records.now().Evicted)); err != nil {
@@ -73,7 +73,7 @@ func (k *Reconciler) welcome(ctx context.Context, d *libvirt.Domain, role source
 	}
 	if !cancelled && ours && d.State == libvirt.Off {
 		if start, err = k.takeBack(ctx, d); err != nil {
-			hint := k.hint("virsh", "qm") + " start starts the VM with the firmware variables that it had on this host before the failover"
+			hint := d.Kind.Choose("virsh", "qm") + " start starts the VM with the firmware variables that it had on this host before the failover"
 			if k.group.Captured() {
 				hint = "after redoubt vm release, " + hint
 			}
@@ -115,7 +115,8 @@ func (k *Reconciler) takeBack(ctx context.Context, d *libvirt.Domain) (start boo
 		return false, err
 	}
 	if p := k.proxmox(); p != nil {
-		return !def.StayOff, k.storeTPM(ctx, p, d, def.TPM[vm.ProxmoxTPM])
+		k.tpm = tpmCopy{}
+		return !def.StayOff, p.StoreTPM(ctx, d, def.TPM[vm.ProxmoxTPM])
 	}
 	paths := k.statePaths(d)
 	if own, err := paths.Load(); err == nil && own.Equal(def.State) {

@@ -60,7 +60,7 @@ func (k *Reconciler) Freeze(ctx context.Context) error {
 	crashpoint.Here("home.guest.frozen")
 	if errors.Is(err, libvirt.ErrFreezeDisabled) { // not ours to thaw
 		return &redoubt.Error{Op: "freeze the guest through its agent", Err: errors.Join(err, k.setFrozen(false)),
-			Hint: "another program has frozen the guest (" + k.hint("virsh domfsthaw", "qm guest cmd VMID fsfreeze-thaw") + " thaws it), or the guest agent's configuration forbids freezing"}
+			Hint: "another program has frozen the guest (" + k.virt.Kind().Choose("virsh domfsthaw", "qm guest cmd VMID fsfreeze-thaw") + " thaws it), or the guest agent's configuration forbids freezing"}
 	}
 	return err
 }
@@ -99,7 +99,7 @@ func (k *Reconciler) thaw(ctx context.Context) error {
 	}
 	if _, err := k.virt.Thaw(ctx, r.Name); err != nil && !errors.Is(err, redoubt.ErrNotFound) {
 		if state, _ := k.virt.State(ctx, r.Name); state != libvirt.Off {
-			return &redoubt.Error{Op: "thaw the guest", Err: err, Hint: "the guest may still be frozen; it is thawed as soon as " + k.hint("libvirt", "QEMU") + " and the guest agent respond"}
+			return &redoubt.Error{Op: "thaw the guest", Err: err, Hint: "the guest may still be frozen; it is thawed as soon as " + k.virt.Kind().Choose("libvirt", "QEMU") + " and the guest agent respond"}
 		}
 	}
 	return k.setFrozen(false)

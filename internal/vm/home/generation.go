@@ -5,6 +5,9 @@ package home
 // a start once they are writable again. So the ID is renewed as a part of the eviction, which also
 // powers off a domain that has started with the old one. It is renewed again when the disks are
 // back, because the definition may have been restored from a recovery point in the meantime.
+//
+// A Proxmox VM gets only the second renewal, because it stays fenced until then. Its ID is part of
+// the stamps of its disks, so the first would interrupt the last cut.
 
 import (
 	"context"

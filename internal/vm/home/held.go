@@ -65,6 +65,7 @@ func explainHold(id redoubt.GroupID, state libvirt.State, unchanged bool) (hint 
 
 // holdIfExchanged is hold for snapshot capture. A failback writes disks by their targets, but the
 // guest knows them by their addresses, and must not find one disk in the place of another.
+// On Proxmox a target is the address, so there is nothing to check.
 func holdIfExchanged(d *libvirt.Domain, def *vm.Definition) error {
 	for _, was := range domainOf(def).Devices.Disks {
 		if was.Address == nil || was.Target == nil || !slices.ContainsFunc(def.Disks, func(k vm.Disk) bool { return k.Target == was.Target.Dev }) {

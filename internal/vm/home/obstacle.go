@@ -20,10 +20,7 @@ func (k *Reconciler) obstacle(d *libvirt.Domain) error {
 	if problem, hint := d.Suspension(); problem != "" && !askedToStop {
 		return &redoubt.Error{Op: "shut down VM", Object: d.Name, Err: errors.New(problem), Hint: "on " + k.host.Config.Name + ", " + hint}
 	}
-	if err := k.busy(); err != nil {
-		return &redoubt.Error{Op: "shut down VM", Object: d.Name, Err: err, Hint: "wait for Proxmox's task to finish; if there is none, run on " + k.host.Config.Name + ": qm unlock " + d.Name}
-	}
-	return nil
+	return k.busy()
 }
 
 // noteObstacle adds the result of obstacle to a status, so that the site can tell beforehand.

@@ -26,7 +26,7 @@ func (k *Reconciler) checkOverwritable(ctx context.Context, targets []string) er
 			continue
 		}
 		if r.HasImage(disk) && !r.Covers(disk) {
-			return trouble(d.Name, "give the disks their previous targets with "+k.hint("virsh edit", "qm set --skiplock 1"),
+			return trouble(d.Name, "give the disks their previous targets with "+d.Kind.Choose("virsh edit", "qm set --skiplock 1"),
 				"disk %s is now %s, which was excluded from the protection and would be overwritten", target, image)
 		}
 		path, _ := k.virt.PathOf(ctx, disk.Source) // opening the disk reports the error
@@ -35,7 +35,7 @@ func (k *Reconciler) checkOverwritable(ctx context.Context, targets []string) er
 		}
 		for _, other := range all {
 			if other.Config.UUID != d.Config.UUID && slices.ContainsFunc(other.Config.Devices.Disks, usesImage) {
-				return trouble(d.Name, k.hint("give each VM its own image with virsh edit, or undefine the other VM", "detach the disk from the other VM with qm disk unlink"),
+				return trouble(d.Name, d.Kind.Choose("give each VM its own image with virsh edit, or undefine the other VM", "detach the disk from the other VM with qm disk unlink"),
 					"disk %s is %s, which VM %s also uses, and would be overwritten", target, image, other.Name)
 			}
 		}

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/internal/vm/proxmox"
 )
@@ -28,14 +27,6 @@ func (k *Reconciler) proxmox() *proxmox.Conn {
 	return p
 }
 
-// hint returns the text for this host's hypervisor.
-func (k *Reconciler) hint(forLibvirt, forProxmox string) string {
-	if k.proxmox() != nil {
-		return forProxmox
-	}
-	return forLibvirt
-}
-
 // busy returns an error while Proxmox has locked the VM for a task, such as a backup.
 func (k *Reconciler) busy() error {
 	if p := k.proxmox(); p != nil {
@@ -47,20 +38,9 @@ func (k *Reconciler) busy() error {
 }
 
 // otherNode returns the Proxmox node that has the VM, if that explains why it was not found here.
-func (k *Reconciler) otherNode(unseen error) string {
-	p := k.proxmox()
-	if p == nil || !errors.Is(unseen, redoubt.ErrNotFound) {
-		return ""
-	}
-	guests, _ := p.Guests() // the VM then counts as missing
-	local, _, _ := p.Nodes()
-	id := k.records.now().UUID
-	for _, g := range guests {
-		if g.UUID == id && !g.Container && g.Node != local {
-			return g.Node
-		}
-	}
-	return ""
+func otherNode(findErr error) string {
+	node, _ := errors.AsType[proxmox.OtherNodeError](findErr)
+	return string(node)
 }
 
 // tpmCopy is the TPM state of a Proxmox VM, as it was last read.
@@ -104,13 +84,4 @@ func (k *Reconciler) refreshTPM(ctx context.Context, d *libvirt.Domain) error {
 		return trouble(d.Name, tpmHint, "%w", err)
 	}
 	return nil
-}
-
-// storeTPM gives the VM the TPM state that has come back, if both have one. The caller holds turn.
-func (k *Reconciler) storeTPM(ctx context.Context, p *proxmox.Conn, d *libvirt.Domain, state []byte) error {
-	k.tpm = tpmCopy{}
-	if len(state) == 0 || len(d.Config.Devices.TPMs) == 0 {
-		return nil
-	}
-	return p.StoreTPM(ctx, d, state)
 }

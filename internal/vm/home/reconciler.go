@@ -48,7 +48,7 @@ type Host struct {
 	// For snapshot capture. Groups is not used before a group runs.
 	Gate       Gate
 	Groups     Groups
-	Hypervisor hypervisor.Hypervisor // nil: libvirt
+	Hypervisor hypervisor.Hypervisor
 
 	census census
 }
@@ -83,17 +83,10 @@ type Reconciler struct {
 
 // Tenant is source.Config.Tenant.
 func (h *Host) Tenant(id redoubt.GroupID, g source.Premises) source.Tenant {
-	k := &Reconciler{Reporter: h.Reporter(id, g), socket: h.Config.NBDSocket(string(id)), virt: h.hypervisor(), libvirt: libvirt.New(h.Config.Libvirt.Socket),
+	k := &Reconciler{Reporter: h.Reporter(id, g), socket: h.Config.NBDSocket(string(id)), virt: h.Hypervisor, libvirt: libvirt.New(h.Config.Libvirt.Socket),
 		due: bell.New(), records: records{group: g}, withAgent: make(chan *libvirt.Domain)}
 	k.departure = NewDeparture(k.due, h.Now())
 	return k
-}
-
-func (h *Host) hypervisor() hypervisor.Hypervisor {
-	if h.Hypervisor == nil {
-		return libvirt.New(h.Config.Libvirt.Socket)
-	}
-	return h.Hypervisor
 }
 
 func (k *Reconciler) isMachine() bool {

@@ -150,7 +150,7 @@ func anyExists(p vm.StatePaths) bool {
 	return false
 }
 
-// locateState is the function of that name for the group's VM. A Proxmox VM has no such files.
+// locateState returns where the VM's firmware variables and TPM state are. A Proxmox VM has no such files.
 func (k *Reconciler) locateState(d *libvirt.Domain) (_ vm.StatePaths, missing []string) {
 	if d.Kind != vm.Proxmox {
 		return locateState(d, k.records.now().LastRun, k.host.Config.Libvirt.TPMDir())
@@ -176,6 +176,6 @@ func (k *Reconciler) missingState(d *libvirt.Domain) error {
 	if len(missing) == 0 {
 		return nil
 	}
-	return trouble(d.Name, k.hint("restore the missing files, or use virsh edit to give the VM an <nvram> file and a plain emulated TPM; libvirt.tpm_dir must name libvirt's directory for TPM state", tpmHint),
+	return trouble(d.Name, d.Kind.Choose("restore the missing files, or use virsh edit to give the VM an <nvram> file and a plain emulated TPM; libvirt.tpm_dir must name libvirt's directory for TPM state", tpmHint),
 		"the guest may not boot after a failover: %s", strings.Join(missing, "; "))
 }

@@ -34,7 +34,7 @@ func (k *Reconciler) describe(d *libvirt.Domain, problem error) *adminv1.Machine
 	m := &adminv1.Machine{Name: r.Name, Host: k.host.Config.Name, State: states.VMUnknown, Hypervisor: string(k.virt.Kind())}
 	m.StartFailed = cannotStart(d, problem) || r.Name == "" && problem != nil
 	switch {
-	case k.movedAway(d), k.isWriter() && !r.FailedOver && k.otherNode(problem) != "":
+	case k.movedAway(d), k.isWriter() && !r.FailedOver && otherNode(problem) != "":
 		return m
 	case d != nil:
 		m.State, m.Agent, m.Disks = string(d.State), d.HasAgent(), k.disks(d.Live)
@@ -56,11 +56,15 @@ func (k *Reconciler) describe(d *libvirt.Domain, problem error) *adminv1.Machine
 		}
 	case errors.Is(problem, errMoving):
 		m.State = states.VMMoving
+	case otherNode(problem) != "": // qm migrate refuses a fenced VM
+		m.State, m.Critical = states.VMMissing, k.isWriter()
+		problem = trouble(r.Name, fmt.Sprintf("if this node has the VM's disks, run on it: mv /etc/pve/nodes/%s/qemu-server/%s.conf /etc/pve/qemu-server/", otherNode(problem), r.Name),
+			"the VM is on node %s, but a failback needs it on %s", otherNode(problem), m.Host)
 	case errors.Is(problem, redoubt.ErrNotFound):
 		m.State, m.Critical = states.VMMissing, k.isWriter()
-		restore := k.hint("pass the output of `redoubt vm definition` to virsh define", "move it back to this node, or save the output of `redoubt vm definition` as /etc/pve/qemu-server/"+r.Name+".conf")
+		restore := k.virt.Kind().Choose("pass the output of `redoubt vm definition` to virsh define", "save the output of `redoubt vm definition` as /etc/pve/qemu-server/"+r.Name+".conf")
 		problem = trouble(r.Name, "to restore the VM, "+restore+"; if it was removed on purpose, run redoubt group remove "+string(k.id),
-			"%s on %s no longer has this VM", k.hint("libvirt", "Proxmox"), m.Host)
+			"%s on %s no longer has this VM", k.virt.Kind().Choose("libvirt", "Proxmox"), m.Host)
 	}
 	if problem != nil {
 		m.Problem, m.Hint = redoubt.Clip(strings.ReplaceAll(problem.Error(), "\n", "; "), 1000), redoubt.Hint(problem)

@@ -73,7 +73,7 @@ type Member struct {
 // Run takes part in the cluster until ctx is done. On a host without a cluster it only undoes what
 // an earlier configuration has left.
 func (m *Member) Run(ctx context.Context) {
-	for m.findHosts() != nil { // the groups report a hypervisor that does not answer
+	for m.findHosts() != nil { // the groups and redoubt doctor report a hypervisor that does not answer
 		if uptime.Sleep(ctx, pollEvery) != nil {
 			return
 		}

@@ -293,7 +293,7 @@ func (c *capturer) addForReverse(ctx context.Context) error {
 	}
 	for _, target := range c.options.Overwrite {
 		if !slices.Contains(others, target) {
-			return c.refuse(protect, redoubt.ErrState, hintFor(c.domain, "attach an empty image with virsh attach-disk --config", "attach an empty disk with qm set --skiplock 1"), "the VM has no writable disk %s", target)
+			return c.refuse(protect, redoubt.ErrState, c.domain.Kind.Choose("attach an empty image with virsh attach-disk --config", "attach an empty disk with qm set --skiplock 1"), "the VM has no writable disk %s", target)
 		}
 	}
 	disks, err := c.disks(ctx, slices.DeleteFunc(others, chosen))

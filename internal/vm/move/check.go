@@ -9,6 +9,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -111,7 +112,7 @@ func checkCopyOnRead(d *libvirt.Domain, p *plan) error {
 }
 
 func listDisksHint(d *libvirt.Domain) string {
-	return "run " + hintFor(d, "virsh domblklist ", "qm config ") + shell.Word(d.Name) + " to see the VM's disks"
+	return "run " + d.Kind.Choose("virsh domblklist ", "qm config ") + shell.Word(d.Name) + " to see the VM's disks"
 }
 
 func noDisk(d *libvirt.Domain) error {
@@ -120,8 +121,8 @@ func noDisk(d *libvirt.Domain) error {
 
 // checkVersions refuses a host that is too old for protection. A release is always attempted.
 func (h *Host) checkVersions(ctx context.Context, d *libvirt.Domain, p *plan) error {
-	if pve := h.proxmox(); pve != nil {
-		return checkProxmox(ctx, pve, d)
+	if d.Kind == vm.Proxmox { // the capturer checks its release
+		return nil
 	}
 	v, err := h.virt.Versions(ctx)
 	if err != nil {

@@ -15,7 +15,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
-	"github.com/redoubt-dr/redoubt/internal/vm/proxmox"
 )
 
 // ListLimit bounds Inventory. Machines that were not examined in time are listed without the
@@ -38,10 +37,7 @@ func (r *Remote) Inventory(ctx context.Context) *adminv1.HostInventory {
 	r.mu.Unlock()
 	all, err := r.virt.InspectAll(ctx)
 	var versions libvirt.Versions
-	var guests []proxmox.Guest
-	if p := h.proxmox(); err == nil && p != nil {
-		guests, err = p.Guests()
-	} else if err == nil {
+	if err == nil && h.proxmox() == nil {
 		versions, err = h.virt.Versions(ctx)
 	}
 	var groups *adminv1.GetConfigResponse
@@ -60,9 +56,6 @@ func (r *Remote) Inventory(ctx context.Context) *adminv1.HostInventory {
 	}
 	for _, d := range all {
 		one := h.examine(ctx, d, versions, groups)
-		if i := slices.IndexFunc(guests, func(g proxmox.Guest) bool { return g.ID == d.Name }); i >= 0 {
-			one.Pool, one.Tags = guests[i].Pool, guests[i].Tags
-		}
 		moving := running
 		if !moving.moves(d.Name) {
 			moving = r.current()

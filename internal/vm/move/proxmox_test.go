@@ -46,12 +46,8 @@ func TestPoolsAndTagsSelectOnlyVMs(t *testing.T) {
 
 func TestProxmoxRefusalsSayWhatToDo(t *testing.T) {
 	h := proxmoxNode(t)
-	for name, want := range map[string]string{"web": "which is 101", "201": "run the command on b", "300": "container", "103": "template", "999": "vm list"} {
-		d, err := h.find(t.Context(), name)
-		if err == nil {
-			err = h.checkVersions(t.Context(), d, nil)
-		}
-		if err == nil || !strings.Contains(errtext.WithHint(err), want) {
+	for name, want := range map[string]string{"web": "which is 101", "201": "run the command on b", "300": "container", "999": "vm list"} {
+		if _, err := h.find(t.Context(), name); err == nil || !strings.Contains(errtext.WithHint(err), want) {
 			t.Errorf("%s: got %v, want %q", name, err, want)
 		}
 	}

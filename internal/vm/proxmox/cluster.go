@@ -133,28 +133,33 @@ func (c *Conn) Config(vmid string) (Config, error) {
 		Hint: "qm list shows the VMs of this node"}
 }
 
-// locate finds a VM in the cluster. conf is nil if there is none with that identity.
-func (c *Conn) locate(id uuid.UUID) (vmid string, conf Config, local bool, _ error) {
+// locate finds a VM in the cluster. conf is nil if there is none with that identity. otherNode is
+// empty if the VM is on this node.
+func (c *Conn) locate(id uuid.UUID) (vmid string, conf Config, otherNode string, _ error) {
 	self, err := c.node()
 	if err != nil {
-		return "", nil, false, err
+		return "", nil, "", err
 	}
 	nodes, err := c.list("nodes")
 	if err != nil {
-		return "", nil, false, err
+		return "", nil, "", err
 	}
 	if vmid, err = c.vmidOf(id, nodes); err != nil {
-		return "", nil, false, err
+		return "", nil, "", err
 	}
 	// This node comes first because it is the usual case, and again last in case the VM has just arrived.
 	for _, node := range slices.Concat([]string{self}, nodes, []string{self}) {
-		if conf, err := c.load(node, vmFolder, vmid); err != nil {
-			return "", nil, false, err
-		} else if conf != nil && conf.identity(vmid) == id {
-			return vmid, conf, node == self, nil
+		switch conf, err := c.load(node, vmFolder, vmid); {
+		case err != nil:
+			return "", nil, "", err
+		case conf == nil, conf.identity(vmid) != id:
+		case node == self:
+			return vmid, conf, "", nil
+		default:
+			return vmid, conf, node, nil
 		}
 	}
-	return "", nil, false, nil
+	return "", nil, "", nil
 }
 
 // vmidOf returns "" for an unknown identity. It reads all configurations only if it has never seen the VM.

@@ -116,7 +116,7 @@ func TestFindTellsAMissingVMFromAMissingCluster(t *testing.T) {
 	expect("before it exists", redoubt.ErrNotFound)
 	n.write(webThere, webConfig)
 	n.write("etc/pve/nodes/pve1/qemu-server/102.conf", webConfig)
-	expect("on another node, with a restored backup here", redoubt.ErrNotFound)
+	expect("on another node, with a restored backup here", OtherNodeError("pve2"))
 	must(t, os.Rename(filepath.Join(n.root, webThere), filepath.Join(n.root, webHere)))
 	expect("after a migration", nil)
 	n.write("etc/pve/.members", `{"cluster": {"name": "a", "quorate": 0}}`)

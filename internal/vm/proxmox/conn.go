@@ -48,16 +48,14 @@ type Conn struct {
 	ids     map[uuid.UUID]string // the VMID of each identity seen, which cannot change
 	last    map[string]lastRun
 	kept    map[string]net.Conn // see PauseAtPowerOff
-	fencing map[uuid.UUID]*sync.Mutex
-	storage string            // the content of storage.cfg for which paths is valid
-	paths   map[string]string // by volume ID
-	checked time.Time         // when Check last succeeded
+	storage string              // the content of storage.cfg for which paths is valid
+	paths   map[string]string   // by volume ID
+	checked time.Time           // when Check last succeeded
 }
 
 // New returns a Conn, and does no I/O. root is put before /etc/pve, /run and /proc, and is empty except in tests.
 func New(root string) *Conn {
-	return &Conn{root: root, ids: map[uuid.UUID]string{}, last: map[string]lastRun{}, kept: map[string]net.Conn{},
-		fencing: map[uuid.UUID]*sync.Mutex{}, paths: map[string]string{}}
+	return &Conn{root: root, ids: map[uuid.UUID]string{}, last: map[string]lastRun{}, kept: map[string]net.Conn{}, paths: map[string]string{}}
 }
 
 // Root returns the argument of New.

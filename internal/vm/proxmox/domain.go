@@ -61,16 +61,24 @@ func (c *Conn) Inspect(ctx context.Context, vmid string) (*libvirt.Domain, error
 	return c.inspect(ctx, vmid, conf), nil
 }
 
+// OtherNodeError is the name of the node that has a VM. It wraps redoubt.ErrNotFound.
+type OtherNodeError string
+
+func (e OtherNodeError) Error() string { return "the VM is on node " + string(e) }
+func (e OtherNodeError) Unwrap() error { return redoubt.ErrNotFound }
+
 // Find is Inspect by Identity. It does not report a VM as off while the node has no quorum, because
 // the HA manager may have started it elsewhere, on the same disks.
 func (c *Conn) Find(ctx context.Context, id uuid.UUID) (*libvirt.Domain, error) {
-	vmid, conf, local, err := c.locate(id)
-	if err != nil {
+	vmid, conf, otherNode, err := c.locate(id)
+	switch {
+	case err != nil:
 		return nil, err
-	}
-	if !local {
+	case conf == nil:
+		return nil, &redoubt.Error{Op: "inspect VM", Object: id.String(), Err: redoubt.ErrNotFound}
+	case otherNode != "":
 		c.forgetRun(vmid)
-		return nil, &redoubt.Error{Op: "inspect VM", Object: id.String(), Err: fmt.Errorf("the VM is not on this node: %w", redoubt.ErrNotFound)}
+		return nil, &redoubt.Error{Op: "inspect VM", Object: vmid, Err: OtherNodeError(otherNode)}
 	}
 	d := c.inspect(ctx, vmid, conf)
 	if d.State == libvirt.Off {
@@ -219,8 +227,10 @@ func describe(vmid string, conf Config, agentConnected bool) *libvirtxml.Domain 
 }
 
 func (c Config) card(key string) libvirtxml.DomainInterface {
-	card := libvirtxml.DomainInterface{MAC: &libvirtxml.DomainInterfaceMAC{},
-		Source: &libvirtxml.DomainInterfaceSource{Bridge: &libvirtxml.DomainInterfaceSourceBridge{Bridge: c.property(key, "bridge")}}}
+	card := libvirtxml.DomainInterface{MAC: &libvirtxml.DomainInterfaceMAC{}}
+	if bridge := c.property(key, "bridge"); bridge != "" { // otherwise the card uses QEMU's NAT
+		card.Source = &libvirtxml.DomainInterfaceSource{Bridge: &libvirtxml.DomainInterfaceSourceBridge{Bridge: bridge}}
+	}
 	for _, p := range ParseProperties(c[key]) { // the key of the address is the card's model, or macaddr
 		if mac, err := net.ParseMAC(p.Value); err == nil && strings.Contains(p.Value, ":") {
 			card.MAC.Address = mac.String()

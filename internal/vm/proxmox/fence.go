@@ -14,7 +14,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/google/uuid"
 
@@ -78,21 +77,12 @@ func (c Config) setCommand(vmid string, options ...string) []string {
 }
 
 // Fence prevents a VM from being started, or allows it again. It does not stop the VM. It runs no program
-// if nothing is to change, and does nothing if the cluster has no such VM. From another node than
-// the VM's, it only keeps the HA manager from starting the VM, and lifts nothing.
+// if nothing is to change, and does nothing if the cluster has no such VM. From another node than the
+// VM's, it changes only the HA resource, and leaves that fenced while the VM is. Calls for one VM must not overlap.
 func (c *Conn) Fence(ctx context.Context, id uuid.UUID, on bool) error {
-	c.mu.Lock()
-	turn := c.fencing[id]
-	if turn == nil {
-		turn = new(sync.Mutex)
-		c.fencing[id] = turn
-	}
-	c.mu.Unlock()
-	turn.Lock()
-	defer turn.Unlock()
-
-	vmid, conf, local, err := c.locate(id)
-	if conf == nil || !local && !on {
+	vmid, conf, otherNode, err := c.locate(id)
+	local := otherNode == ""
+	if conf == nil || !local && !on && conf.marked() {
 		return err
 	}
 	lock := func() error {

@@ -42,6 +42,7 @@ func TestFence(t *testing.T) {
 		{name: "lift in a backup", off: true, conf: "lock: backup\ntags: redoubt-fenced", ha: ignored, err: ErrLocked},
 		{name: "lift after HA was stopped", off: true, ha: "state stopped\n\tcomment redoubt-fenced a", want: ha + "--comment a"},
 		{name: "lift on another node", off: true, elsewhere: true, conf: fenced, ha: ignored},
+		{name: "lift on another node, never locked", off: true, elsewhere: true, ha: ignored, want: ha + "--state started --delete comment"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			n := newNode(t)

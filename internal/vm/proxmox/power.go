@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// stopLimit is how long qm stop has before QEMU is told to quit.
+	// stopLimit is how long qm stop has before we tell QEMU to quit. qm sends SIGKILL after 15 seconds.
 	stopLimit = 30 * time.Second
 	// shutdownReply is how long we wait for guest-shutdown, to which the agent replies only if it fails.
 	shutdownReply = 3 * time.Second
@@ -80,7 +80,7 @@ func (c *Conn) AskPowerOff(ctx context.Context, d *libvirt.Domain) error {
 
 // Destroy powers a VM off, whatever lock it has. One that is off or gone is no error.
 func (c *Conn) Destroy(ctx context.Context, vmid string) error {
-	defer c.keep(vmid, nil)
+	defer c.setEventConn(vmid, nil)
 	d, err := c.Inspect(ctx, vmid)
 	if errors.Is(err, redoubt.ErrNotFound) {
 		return nil
@@ -94,7 +94,7 @@ func (c *Conn) Destroy(ctx context.Context, vmid string) error {
 	brief, cancelStop := context.WithTimeout(ctx, stopLimit)
 	defer cancelStop()
 	// qm fails if another task holds the VM's lock file. For an HA resource it only files a request.
-	if err = c.qm(brief, "stop", vmid, "--skiplock", "1"); !ended() {
+	if err = c.qm(brief, "stop", vmid, "--skiplock", "1", "--timeout", "5"); !ended() {
 		err = errors.Join(err, c.qmp(ctx, vmid, "quit", nil, nil))
 	}
 	if late := poll(ctx, pollEvery/4, ended); late != nil {
@@ -161,7 +161,7 @@ func (c *Conn) PauseAtPowerOff(ctx context.Context, vmid string, ready func()) (
 	if err != nil {
 		return failed(err)
 	}
-	c.keep(vmid, conn)
+	c.setEventConn(vmid, conn)
 	if _, err := fmt.Fprintf(conn, `{"vzdump":{"vmid":%q}}`, vmid); err != nil {
 		return failed(err)
 	}
@@ -183,12 +183,12 @@ func (c *Conn) PauseAtPowerOff(ctx context.Context, vmid string, ready func()) (
 // RestorePowerOff undoes PauseAtPowerOff. If the guest has powered off, Proxmox then ends its QEMU,
 // so there is nothing to resume.
 func (c *Conn) RestorePowerOff(_ context.Context, vmid string, _ bool) error {
-	c.keep(vmid, nil)
+	c.setEventConn(vmid, nil)
 	return nil
 }
 
-// keep replaces the VM's connection to qmeventd. conn may be nil.
-func (c *Conn) keep(vmid string, conn net.Conn) {
+// setEventConn replaces the VM's connection to qmeventd. conn may be nil.
+func (c *Conn) setEventConn(vmid string, conn net.Conn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if old := c.kept[vmid]; old != nil {

@@ -80,7 +80,7 @@ func TestQEMUFromStartToPowerOff(t *testing.T) {
 	}
 	must(t, n.Destroy(ctx, "101")) // this qm stops nothing, like the real one for an HA resource
 	must(t, first.Wait())
-	if now, ran := n.inspect(), n.ran(); now.State != libvirt.Off || !now.Destroyed || now.ShutDown || ran != "qm stop 101 --skiplock 1" {
+	if now, ran := n.inspect(), n.ran(); now.State != libvirt.Off || !now.Destroyed || now.ShutDown || ran != "qm stop 101 --skiplock 1 --timeout 5" {
 		t.Errorf("after %q the VM is %+v", ran, now)
 	}
 	conn, err := qmeventd.Accept()
