@@ -35,15 +35,16 @@ type captureHost struct {
 // captureBed is a cluster of enrolled hosts, and a secondary site of one node that also runs VMs.
 type captureBed struct {
 	*bed
-	hosts     []captureHost
-	at        captureHost // where the VM runs, or ran last
-	node      captureHost
-	ceph      *virt.Ceph
-	images    []virt.Disk
-	data      []*dataDisk
-	diskNames []string     // of the two disks with the ledger
-	sent      atomic.Int64 // bytes that the node has received since the count was last reset
+	hosts  []captureHost
+	at     captureHost // where the VM runs, or ran last
+	node   captureHost
+	ceph   *virt.Ceph
+	images []virt.Disk
+	data   []*dataDisk
+	sent   atomic.Int64 // bytes that the node has received since the count was last reset
 	captureModel
+
+	diskNames []string // of the two disks with the ledger
 }
 
 func newCaptureBed(t *testing.T, hosts int, o virt.Options) *captureBed {
@@ -57,22 +58,13 @@ func newCaptureBedWith(t *testing.T, bin string, hosts int, o virt.Options) *cap
 	b := &captureBed{bed: &bed{T: t, ctx: t.Context()}, diskNames: capturedDisks}
 	b.node.Host = virt.NewHostWith(t, o)
 	o.SharedLoopback = true
-	// The site only lays out folders and addresses. Enrolment decides the roles.
 	places := []site.Host{{In: b.node.In()}}
 	for range hosts {
 		h := virt.NewHostWith(t, o)
 		b.hosts, places = append(b.hosts, captureHost{Host: h}), append(places, site.Host{In: h.In()})
 	}
 	places[0], places[1] = places[1], places[0]
-	b.dir = filepath.Join(b.node.Dir, "st")
-	b.must(os.Mkdir(b.dir, 0o755))
-	var err error
-	b.site, err = site.New(b.ctx, site.Options{BinDir: bin, Dir: b.dir, Group: vmName, Targets: hosts, Hosts: places})
-	b.must(err)
-	t.Cleanup(b.end)
-	for _, n := range b.site.Nodes() {
-		b.must(errors.Join(os.RemoveAll(filepath.Join(n.Dir, "id")), os.Remove(n.Config()), os.Chmod(n.Dir, 0o755)))
-	}
+	b.layOut(bin, b.node.Dir, places)
 	b.node.daemon = b.site.Targets[0]
 	b.enrol(b.node.daemon, "site", "init", "--advertise", b.countTraffic(b.node.daemon.Addr))
 	var names []string
@@ -90,6 +82,19 @@ func newCaptureBedWith(t *testing.T, bin string, hosts int, o virt.Options) *cap
 	}
 	b.at = b.hosts[0]
 	return b
+}
+
+// layOut chooses the daemons' folders and addresses. Enrolment decides their roles.
+func (b *captureBed) layOut(bin, dir string, places []site.Host) {
+	b.dir = filepath.Join(dir, "st")
+	b.must(os.Mkdir(b.dir, 0o755))
+	var err error
+	b.site, err = site.New(b.ctx, site.Options{BinDir: bin, Dir: b.dir, Group: vmName, Targets: len(places) - 1, Hosts: places})
+	b.must(err)
+	b.Cleanup(b.end)
+	for _, n := range b.site.Nodes() {
+		b.must(errors.Join(os.RemoveAll(filepath.Join(n.Dir, "id")), os.Remove(n.Config()), os.Chmod(n.Dir, 0o755)))
+	}
 }
 
 // countTraffic returns the address of a proxy for addr, which adds what its clients send to b.sent.
@@ -125,7 +130,8 @@ func (b *captureBed) startDaemon(h captureHost) {
 	b.must(h.daemon.Start())
 	h.Until(h.daemon.Name, func() error {
 		b.must(h.daemon.Check())
-		return b.site.Call(b.ctx, h.daemon, nil, "group", "list")
+		_, err := b.try(h, "group", "list")
+		return err
 	})
 }
 

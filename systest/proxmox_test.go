@@ -2,6 +2,8 @@ package systest
 
 import (
 	"bytes"
+	"errors"
+	"fmt"
 	"image/png"
 	"os"
 	"path/filepath"
@@ -45,12 +47,12 @@ func proxmoxPlanned(t *testing.T, p *virt.Proxmox) {
 	b.awaitNoCopies()
 
 	t.Log(b.on(b.node, "failover", "planned", vmName))
-	b.isFenced()
+	b.wantFenced()
 	b.awaitDisk("of the copy", guest.DiskAt(true, 3))
 	if copied := p.Config(b.copyID); !strings.Contains(copied, "bridge=vmbr0") || !strings.Contains(copied, "02:00:00:00:00:91") {
 		t.Errorf("the copy lacks the network card:\n%s", copied)
 	}
-	b.returnHome()
+	b.commitAndFailBack()
 	b.awaitDisk("after the failback", guest.DiskAt(true, 5))
 	if now := p.TPM(); now.Key != tpm.Key || now.Resets != tpm.Resets+2 {
 		t.Errorf("the TPM was %+v, and is %+v after a boot at each site", tpm, now)
@@ -73,13 +75,59 @@ func proxmoxUnplanned(t *testing.T, p *virt.Proxmox) {
 	b.at.daemon.Kill()
 	t.Log(b.on(b.node, "failover", "unplanned", vmName))
 	b.awaitDisk("of the copy", guest.DiskAt(false, 2))
-	b.startHost(b.at)
-	b.isFenced()
-	b.returnHome()
+	b.startDaemon(b.at)
+	b.wantFenced()
+	b.commitAndFailBack()
 	b.awaitDisk("after the failback", guest.DiskAt(false, 4))
 
 	p.QM("stop", b.id)
 	t.Log(b.on(b.node, "rollback", vmName, "--at", "bookmark:first", "--yes"))
-	p.QM("start", b.id)
+	p.Until("the end of the fence", func() error {
+		_, err := p.TryQM("start", b.id)
+		return err
+	})
 	b.awaitDisk("after the rollback and a boot", guest.DiskAt(false, 2))
+}
+
+// TestRealProxmoxHA fails over and back a VM that has a hook script and that the HA manager keeps running.
+func TestRealProxmoxHA(t *testing.T) {
+	p := virt.RealProxmox(t)
+	if _, err := os.Stat("/run/pve-ha-lrm.pid"); err != nil {
+		t.Skip("not applicable: the HA manager does not run")
+	}
+	b, guest := newProxmoxBed(t, p), virt.BuildCounter(t)
+	p.Run("pvesm", "add", "dir", "redoubt-test", "--path", p.Dir, "--content", "snippets", "--nodes", p.Name)
+	defer p.Run("pvesm", "remove", "redoubt-test")
+	p.Run("sh", "-ec", `mkdir -p "$0"; cd "$0"; printf '#!/bin/sh\necho $2 >>$0.log\n' >hook; chmod +x hook`, p.Dir+"/snippets")
+	b.create("--virtio0", p.Import(guest.BIOS, "raw"), "--hookscript", "redoubt-test:snippets/hook")
+	p.QM("start", b.id)
+	p.Run("ha-manager", "add", "vm:"+b.id, "--state", "started", "--comment", "the shop")
+	resources := p.Run("ha-manager", "config")
+	awaitHA := func(state string) {
+		t.Helper()
+		p.Until("the HA state "+state, func() error {
+			if status := p.Run("ha-manager", "status"); !strings.Contains(status, fmt.Sprintf("vm:%s (%s, %s)", b.id, p.Name, state)) {
+				return errors.New(status)
+			}
+			return nil
+		})
+	}
+	awaitHA("started")
+	b.protectVM()
+	b.awaitDisk("after the first boot", guest.DiskAt(false, 1))
+
+	t.Log(b.on(b.node, "failover", "planned", vmName))
+	b.wantFenced()
+	p.Run("ha-manager", "set", "vm:"+b.id, "--state", "started")
+	awaitHA("ignored")
+	b.commitAndFailBack()
+	b.awaitDisk("after the failback", guest.DiskAt(false, 5))
+	awaitHA("started")
+	if now := p.Run("ha-manager", "config"); now != resources {
+		t.Errorf("the HA resources were\n%s\nand are now\n%s", resources, now)
+	}
+	const want = "pre-start post-start pre-stop post-stop pre-start post-start"
+	if got := strings.Join(strings.Fields(p.Run("cat", p.Dir+"/snippets/hook.log")), " "); got != want {
+		t.Errorf("the hook script ran for %q, want %q", got, want)
+	}
 }

@@ -36,15 +36,7 @@ func newProxmoxBed(t *testing.T, p *virt.Proxmox) *proxmoxBed {
 		b.must(os.Symlink(filepath.Join(binDir, program), filepath.Join(p.Dir, program)))
 		p.CopyToPeer(filepath.Join(binDir, program))
 	}
-	b.dir = filepath.Join(p.Dir, "st")
-	b.must(os.Mkdir(b.dir, 0o755))
-	var err error
-	b.site, err = site.New(b.ctx, site.Options{BinDir: p.Dir, Dir: b.dir, Group: vmName, Targets: len(nodes), Hosts: places})
-	b.must(err)
-	t.Cleanup(b.end)
-	for _, n := range b.site.Nodes() {
-		b.must(errors.Join(os.RemoveAll(filepath.Join(n.Dir, "id")), os.Remove(n.Config())))
-	}
+	b.layOut(p.Dir, p.Dir, places)
 	b.node = captureHost{p.Host, b.site.Targets[0]}
 	b.enrol(b.node.daemon, "site", "init", "--advertise", b.node.daemon.Addr)
 	b.on(b.node, "vm", "map", "type=qemu", "vmid="+b.copyID, "test.vmid="+b.testID, "ready=write", "ready.limit=10m")
@@ -56,21 +48,10 @@ func newProxmoxBed(t *testing.T, p *virt.Proxmox) *proxmoxBed {
 			"--config", n.Config(), "--identity", n.Dir+"/id", "--data-dir", n.Dir+"/data", "--run-dir", n.Dir+"/run")
 		h.Run("sed", "-i", "s|^source:|libvirt: {scratch_dir: "+n.Dir+"/scratch}\\n&|", n.Config())
 		b.hosts = append(b.hosts, h)
-		b.startHost(h)
+		b.startDaemon(h)
 	}
 	b.at = b.hosts[0]
 	return b
-}
-
-// startHost is startDaemon for a host that may be another computer.
-func (b *proxmoxBed) startHost(h captureHost) {
-	b.Helper()
-	b.must(h.daemon.Start())
-	h.Until(h.daemon.Name, func() error {
-		b.must(h.daemon.Check())
-		_, err := b.try(h, "group", "list")
-		return err
-	})
 }
 
 // create creates the VM that the test protects.
@@ -103,16 +84,8 @@ func (b *proxmoxBed) awaitDisk(when string, want []byte) {
 	})
 }
 
-// isFenced waits until the protected VM is off, and checks that Proxmox refuses to start it.
-func (b *proxmoxBed) isFenced() {
-	b.Helper()
-	b.awaitOff()
-	if _, err := b.pve.TryQM("start", b.id); err == nil || !strings.Contains(err.Error(), "VM is locked") {
-		b.Fatalf("qm start after the failover: %v; want a refusal", err)
-	}
-}
-
-func (b *proxmoxBed) awaitOff() {
+// wantFenced waits until the protected VM is off, and checks that Proxmox refuses to start it.
+func (b *proxmoxBed) wantFenced() {
 	b.Helper()
 	b.pve.Until("the end of the original VM", func() error {
 		if status := b.pve.QM("status", b.id); status != "status: stopped" {
@@ -120,6 +93,9 @@ func (b *proxmoxBed) awaitOff() {
 		}
 		return nil
 	})
+	if _, err := b.pve.TryQM("start", b.id); err == nil || !strings.Contains(err.Error(), "VM is locked") {
+		b.Fatalf("qm start after the failover: %v; want a refusal", err)
+	}
 }
 
 // awaitNoCopies waits until the runner has deleted its VMs.
@@ -133,12 +109,12 @@ func (b *proxmoxBed) awaitNoCopies() {
 	})
 }
 
-// returnHome commits a failover and fails back. The original must stay fenced until then.
-func (b *proxmoxBed) returnHome() {
+// commitAndFailBack commits a failover and fails back. The original must stay fenced until then.
+func (b *proxmoxBed) commitAndFailBack() {
 	b.Helper()
 	b.on(b.node, "failover", "commit", vmName)
 	b.on(b.node, "reverse", vmName, "--wait")
-	b.isFenced()
+	b.wantFenced()
 	b.Log(b.on(b.node, "failback", vmName))
 	b.awaitNoCopies()
 }

@@ -55,7 +55,7 @@ func proxmoxPoints(t *testing.T, p *virt.Proxmox, points int) {
 	step("kill -9 of the daemon", func() {
 		b.at.daemon.Kill()
 		p.QM("set", b.id, "--tags", "b")
-		b.startHost(b.at)
+		b.startDaemon(b.at)
 	})
 	if p.Real {
 		b.administer(step)

@@ -462,7 +462,7 @@ var tiers = []*group{
 	// The same on a real node.
 	{
 		tier:    proxmox,
-		tests:   map[string]string{"systest": `TestRealProxmoxPlanned TestRealProxmoxPoints TestRealProxmoxServer TestRealProxmoxUnplanned`},
+		tests:   map[string]string{"systest": `TestRealProxmoxHA TestRealProxmoxPlanned TestRealProxmoxPoints TestRealProxmoxServer TestRealProxmoxUnplanned`},
 		args:    []string{"-capture.every", "-capture.points=100"},
 		timeout: 120 * time.Minute,
 	},
