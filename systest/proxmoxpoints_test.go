@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -37,10 +38,12 @@ func proxmoxPoints(t *testing.T, p *virt.Proxmox, points int) {
 		do()
 		b.runsOn(b.at)
 		b.awaitPoint()
+		if b.hasCompared() {
+			t.Fatalf("after %s the changes were not known", what)
+		}
 		t.Logf("after %s: %d points are right; longest stall %s", what, b.checked, b.longestStall())
 	}
 
-	step("qm status and qm set", func() { b.whileAdministering(func() { b.checkMorePoints(points) }) })
 	step("a lock", func() {
 		p.QM("set", b.id, "--lock", "backup")
 		p.Until("the reason for the pause", func() error {
@@ -60,12 +63,37 @@ func proxmoxPoints(t *testing.T, p *virt.Proxmox, points int) {
 	if p.Real {
 		b.administer(step)
 	}
-	step("a restart", func() {
-		p.QM("stop", b.id)
-		p.QM("start", b.id)
-		b.runsAt(b.at)
+	step("qm status and qm set", func() { b.whileAdministering(func() { b.checkMorePoints(points) }) })
+
+	p.QM("stop", b.id)
+	stopped := time.Now()
+	p.Until("a point of the VM that is off", func() error {
+		if b.awaitPoint(); b.newest.Time.AsTime().Before(stopped) {
+			return errors.New("there is none")
+		}
+		return nil
 	})
+	p.QM("start", b.id)
+	b.runsAt(b.at)
+	b.checkMorePoints(1)
+	if !b.hasCompared() {
+		t.Fatal("no comparison was logged after a restart")
+	}
+	if strings.Contains(p.Config(b.id), "[first]") { // its saved state has old bitmaps
+		p.QM("rollback", b.id, "first")
+		b.rewind()
+		b.runsAt(b.at)
+		b.checkMorePoints(10)
+	}
 	b.onlyCutsOpen()
+	t.Log(b.checked, "points are right")
+}
+
+// hasCompared reports whether a host has lost the record of changed blocks at any time.
+func (b *proxmoxBed) hasCompared() bool {
+	return slices.ContainsFunc(b.hosts, func(h captureHost) bool {
+		return strings.Contains(h.daemon.LogTail(1<<20), "record of changed blocks is gone")
+	})
 }
 
 // whileAdministering queries and changes the VM all the while that f runs.
@@ -117,6 +145,7 @@ func (b *proxmoxBed) administer(step func(string, func())) {
 	if strings.Contains(p.Config(b.id), ".raw,") { // a raw file has no snapshots
 		step("a disk move", func() { p.QM("disk", "move", b.id, "virtio1", p.Storage, "--format", "qcow2", "--delete", "1") })
 	}
-	step("a snapshot", func() { p.QM("snapshot", b.id, "first") })
-	step("its deletion", func() { p.QM("delsnapshot", b.id, "first") })
+	step("a snapshot with memory", func() { p.QM("snapshot", b.id, "first", "--vmstate", "1") })
+	step("a snapshot", func() { p.QM("snapshot", b.id, "second") })
+	step("its deletion", func() { p.QM("delsnapshot", b.id, "second") })
 }
