@@ -26,7 +26,7 @@ func TestRecordedFiles(t *testing.T) {
 	for _, k := range d.Config.Devices.Disks {
 		got += fmt.Sprintln(k.Target.Dev, k.Device, k.Driver.Type)
 	}
-	if got != "pve1 [pve1 pve2] web production [db web] 1 testbr\nide2 cdrom raw\nscsi0 disk qcow2\nvirtio1 disk raw\nefidisk0 disk raw\n" {
+	if got != "pve1 [pve1 pve2] web production [db web] 1 vmbr0\nide2 cdrom raw\nscsi0 disk qcow2\nvirtio1 disk raw\nefidisk0 disk raw\n" {
 		t.Error(got)
 	}
 
