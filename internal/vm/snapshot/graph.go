@@ -18,7 +18,7 @@ const (
 	maxBits = 1 << 29
 	// maxMigratedBits limits a bitmap that migrates with the VM. QEMU counts each bit as a byte that must be sent
 	// while the guest is stopped, so Proxmox would raise the allowed downtime until it covers them.
-	maxMigratedBits = 1 << 23
+	maxMigratedBits = 1 << 21
 )
 
 // object holds the arguments of a QMP command.
