@@ -2,7 +2,6 @@ package systest
 
 import (
 	"context"
-	"errors"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -34,23 +33,20 @@ func TestRealProxmoxServer(t *testing.T) {
 	t.Log(b.sh("redoubt server protect --yes"))
 	b.awaitPoint()
 	b.computer.Kill()
-	b.atSite("failover", "test", serverName, "--screenshot", filepath.Join(t.ArtifactDir(), "screen.png"))
-	wantReady := func(id string) {
+	wantListed := func(id string) {
 		t.Helper()
-		b.await("the copy's boot report", func() error {
-			if out := b.atSite("vm", "status", serverName); !strings.Contains(out, "has reached its default target") {
-				return errors.New(out)
-			}
-			return nil
-		})
 		if list := p.QM("list"); !regexp.MustCompile(id + ` +` + serverName + `\S* +running`).MatchString(list) {
 			t.Errorf("VM %s is not the running copy:\n%s", id, list)
 		}
 	}
-	wantReady(p.ID(0))
+	out := b.atSite("failover", "test", serverName, "--screenshot", filepath.Join(t.ArtifactDir(), "screen.png"))
+	if t.Log(out); !strings.Contains(out, "has reached its default target") {
+		t.Error("the copy has not reported its boot")
+	}
+	wantListed(p.ID(0))
 	b.atSite("failover", "cleanup", serverName)
 
 	t.Log(b.atSite("failover", "unplanned", serverName))
-	wantReady(p.ID(1))
-	b.awaitBoot(b.lan) // on the mapped bridge
+	b.awaitCopy(b.lan) // on the mapped bridge
+	wantListed(p.ID(1))
 }
