@@ -66,6 +66,9 @@ func (p *proxmoxBackend) draft(ctx context.Context, o Order, def *vm.Definition)
 	if _, err := os.Stat(efiTemplate); err != nil && b.volumes[efiDrive].File != "" {
 		b.lack("the runner has no UEFI firmware: install pve-edk2-firmware")
 	}
+	if strings.Contains(b.volumes[tpmDrive].File, ",") {
+		b.lack("swtpm cannot keep the TPM's state under %s: choose a data directory without a comma in its path", p.r.o.Dir)
+	}
 	for _, n := range b.needs {
 		if n.kind == "bridge" {
 			b.fitBridge(n, "/sys/class/net")

@@ -57,7 +57,7 @@ func (r *realRunner) open() {
 		}()
 		return near, nil
 	}
-	r.Runner = Open(Options{Hypervisor: proxmox.New(""), Dir: r.node.Dir + "/a, 'b'", RunDir: r.node.Dir, Admit: func(string) error { return nil },
+	r.Runner = Open(Options{Hypervisor: proxmox.New(""), Dir: r.node.Dir + "/a 'b'", RunDir: r.node.Dir, Admit: func(string) error { return nil },
 		Dial: dial, Boot: "boot", Logger: slog.New(slog.DiscardHandler), Now: time.Now})
 }
 
@@ -91,11 +91,10 @@ func TestRealProxmoxKeepsACopyRunning(t *testing.T) {
 	r.must(unless(len(tpm.TPM[tpmDrive]) > 0, err, "the TPM has no state"))
 	wantAll(t, node.QM("showcmd", id), `"reconnect-delay":600`, "type=11,value=", mediumFile(0))
 	wantAll(t, node.Run("pvesm", "list", storageName), volumeName(id, testOrder, "scsi0"))
-	for _, refused := range [][]string{{"snapshot", id, "a"}, {"disk", "resize", id, "scsi0", "+1M"}} {
-		if _, err := node.TryQM(refused...); err == nil {
-			t.Error("qm accepts", refused)
-		}
+	if _, err := node.TryQM("snapshot", id, "a"); err == nil {
+		t.Error("qm has taken a snapshot")
 	}
+	wantAll(t, node.QM("disk", "resize", id, "scsi0", "+1M"), "Redoubt manages the volumes") // qm exits with 0 if this task fails
 
 	// The VM reaches its disks again after a restart of the daemon.
 	r.must(r.Close())
@@ -104,17 +103,24 @@ func TestRealProxmoxKeepsACopyRunning(t *testing.T) {
 	wantAll(t, node.Run("head", "-c", "4", node.Dir+"/disk"), "AAAA")
 
 	// Only a crash is reported as one. After a reboot, qm can start the VM without an order.
+	// If a VM starts before Proxmox has cleaned up after it, the clean-up holds its lock for 30 seconds.
+	awaitCleanUp := func(state State) {
+		t.Helper()
+		r.await(state)
+		node.Run("sh", "-c", `while sleep 1; pgrep -f "qm [c]leanup $0"; do :; done`, id)
+	}
 	node.Run("sh", "-c", `kill -9 $(cat /run/qemu-server/$0.pid)`, id)
-	r.await(Crashed)
+	awaitCleanUp(Crashed)
 	r.order.Start++
 	r.await(Ready)
 	node.QM("stop", id)
-	r.await(Off)
+	awaitCleanUp(Off)
 	r.must(errors.Join(r.backend.unpublish(held.(*machine)), r.Close()))
 	r.open()
 	node.QM("start", id)
 	r.await(Ready)
 	node.QM("stop", id)
+	awaitCleanUp(Off)
 
 	// A new mapping keeps the ID.
 	r.order.Start, r.order.Mapping = r.order.Start+1, maps.Clone(r.order.Mapping)
