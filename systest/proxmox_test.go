@@ -102,6 +102,8 @@ func TestRealProxmoxHA(t *testing.T) {
 	b.create("--virtio0", p.Import(guest.BIOS, "raw"), "--hookscript", "redoubt-test:snippets/hook")
 	p.QM("start", b.id)
 	p.Run("ha-manager", "add", "vm:"+b.id, "--state", "started", "--comment", "the shop")
+	// qm stop is only a request while the VM is an HA resource, and it needs the hook script.
+	defer p.Run("sh", "-ec", "ha-manager remove vm:$0; qm stop $0 --skiplock 1", b.id)
 	resources := p.Run("ha-manager", "config")
 	awaitHA := func(state string) {
 		t.Helper()
