@@ -29,6 +29,9 @@ func proxmoxPlanned(t *testing.T, p *virt.Proxmox) {
 	b.create("--virtio0", p.Import(guest.UEFI, "qcow2"), "--bios", "ovmf", "--efidisk0", p.Storage+":1,efitype=4m,format=raw",
 		"--tpmstate0", p.Storage+":1,version=v2.0", "--net0", "virtio=02:00:00:00:00:91,bridge=vmbr0,link_down=1", "--tags", "web")
 	guest.Install(t, p.Volume("efidisk0"))
+	if p.Real {
+		p.QM("set", b.id, "--ide2", p.Storage+":cloudinit", "--ciuser", "alice")
+	}
 	p.QM("start", b.id)
 	b.protectVM()
 	b.awaitDisk("after the first boot", guest.DiskAt(true, 1))
@@ -42,6 +45,9 @@ func proxmoxPlanned(t *testing.T, p *virt.Proxmox) {
 	b.must(err)
 	if test := p.Config(b.testID); !strings.Contains(test, "bridge=") || strings.Contains(test, "bridge=vmbr0") {
 		t.Errorf("the test is not isolated:\n%s", test)
+	}
+	if p.Real {
+		p.Run("sh", "-c", `grep -q "user: alice" "$(pvesm path "$(qm config $0 | sed -n 's/^ide2: \([^,]*\).*/\1/p')")"`, b.testID)
 	}
 	b.on(b.node, "failover", "cleanup", vmName)
 	b.awaitNoCopies()

@@ -44,7 +44,7 @@ func (k *Reconciler) findMedia(ctx context.Context, d *libvirt.Domain) (media []
 func loadMedia(def *vm.Definition, last func() (*vm.Definition, error)) {
 	for i := range def.Media {
 		m := &def.Media[i]
-		if m.Problem != "" {
+		if m.Problem != "" || m.Size > 0 {
 			continue
 		}
 		data, err := readMedium(m.Path, def.MediaRoom())

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/internal/vm/proxmox"
 )
@@ -41,6 +42,23 @@ func (k *Reconciler) busy() error {
 func otherNode(findErr error) string {
 	node, _ := errors.AsType[proxmox.OtherNodeError](findErr)
 	return string(node)
+}
+
+// loadCloudInit reads a cloud-init drive that loadMedia cannot, such as a qcow2 or RBD image.
+func (k *Reconciler) loadCloudInit(ctx context.Context, d *libvirt.Domain, def *vm.Definition) {
+	for i := range def.Media {
+		m := &def.Media[i]
+		if m.Problem == "" || k.proxmox() == nil {
+			continue
+		}
+		data, err := k.proxmox().LoadCloudInit(ctx, d, m.Target)
+		if err != nil {
+			data, m.Problem = lastCopy(*m, k.read), err.Error()
+		}
+		if len(data) > 0 && len(data) <= def.MediaRoom() {
+			m.Data, m.Size, m.Problem = data, len(data), ""
+		}
+	}
 }
 
 // tpmCopy is the TPM state of a Proxmox VM, as it was last read.

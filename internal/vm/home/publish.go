@@ -54,6 +54,9 @@ func (k *Reconciler) publish(ctx context.Context, d *libvirt.Domain) (err error)
 		files = append(files, m.Path)
 	}
 	mark := fingerprint(def, files, k.host.Now()) + fmt.Sprint(k.group.Members(), k.tpm.serial)
+	if d.Kind == vm.Proxmox { // each start writes the cloud-init drive, which need not be a file
+		mark += fmt.Sprint(d.Run)
+	}
 	if k.group.Captured() && !k.capture.defined.Load() {
 		k.published = ""
 	}
@@ -91,6 +94,7 @@ func (k *Reconciler) publish(ctx context.Context, d *libvirt.Domain) (err error)
 		expected.TPM = vm.ProxmoxTPM
 	}
 	k.keepLastState(def, expected)
+	k.loadCloudInit(ctx, d, def)
 	loadMedia(def, k.read)
 	if err := k.write(ctx, def); err != nil {
 		return err

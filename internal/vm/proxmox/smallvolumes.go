@@ -1,7 +1,7 @@
 package proxmox
 
-// swtpm keeps a VM's TPM state in a volume that QEMU does not open, so it cannot be part of a cut.
-// The state contains keys, so it passes to and from qemu-img in memory.
+// Two small volumes travel with a VM's definition instead of its cuts: the TPM state, which QEMU does not
+// open, and the cloud-init drive. They contain secrets, so they pass to and from qemu-img in memory.
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 
 	"golang.org/x/sys/unix"
 
@@ -20,30 +21,48 @@ import (
 // TPMSize is the size with which Proxmox creates the volume.
 const TPMSize = 4 << 20
 
-// tpmVolume returns the address and format of the VM's TPM volume. The address is empty if there is none.
-func (c *Conn) tpmVolume(ctx context.Context, d *libvirt.Domain) (address, format string, _ error) {
+// volumeOf returns the address and format of a drive's volume. The address is empty if there is none.
+func (c *Conn) volumeOf(ctx context.Context, d *libvirt.Domain, key string) (address, format string, _ error) {
 	conf, err := ParseConfig(d.XML)
-	if conf[vm.ProxmoxTPM] == "" {
+	if conf[key] == "" {
 		return "", "", err
 	}
-	k := conf.disk(vm.ProxmoxTPM, "")
+	k := conf.disk(key, "")
 	address, err = c.Activate(ctx, k.Source)
 	return address, k.Driver.Type, err
 }
 
 // LoadTPM returns the content of a VM's TPM volume without its trailing zeros, or nil if the VM has none.
 func (c *Conn) LoadTPM(ctx context.Context, d *libvirt.Domain) ([]byte, error) {
-	address, format, err := c.tpmVolume(ctx, d)
+	address, format, err := c.volumeOf(ctx, d, vm.ProxmoxTPM)
 	if address == "" {
 		return nil, err
 	}
-	state, err := ReadTPM(func() ([]byte, error) {
-		return qemuImg(ctx, nil, "dd", "-U", "-f", format, "-O", "raw", fmt.Sprint("bs=", TPMSize), "count=1", "if="+address, "of=/dev/fd/3")
-	})
+	state, err := ReadTPM(func() ([]byte, error) { return readVolume(ctx, address, format) })
 	if err != nil {
 		return nil, &redoubt.Error{Op: "read the TPM state of VM", Object: d.Name, Err: err}
 	}
 	return state, nil
+}
+
+var cloudInitVolume = regexp.MustCompile(`[:/](vm-\d+-)?cloudinit(\.\w+)?(,|$)`)
+
+// LoadCloudInit returns the content of a drive, in any format and on any storage. It returns nil
+// unless that is the VM's cloud-init drive.
+func (c *Conn) LoadCloudInit(ctx context.Context, d *libvirt.Domain, key string) ([]byte, error) {
+	if conf, err := ParseConfig(d.XML); !cloudInitVolume.MatchString(conf[key]) {
+		return nil, err
+	}
+	address, format, err := c.volumeOf(ctx, d, key)
+	if err != nil {
+		return nil, err
+	}
+	return readVolume(ctx, address, format)
+}
+
+// readVolume returns the first 4 MiB, which is the size of both kinds of volume.
+func readVolume(ctx context.Context, address, format string) ([]byte, error) {
+	return qemuImg(ctx, nil, "dd", "-U", "-f", format, "-O", "raw", "bs=4M", "count=1", "if="+address, "of=/dev/fd/3")
 }
 
 // ReadTPM returns a TPM volume without its trailing zeros. swtpm may be writing, so it calls read until two results agree.
@@ -71,7 +90,7 @@ func (c *Conn) StoreTPM(ctx context.Context, d *libvirt.Domain, state []byte) er
 	} else if len(state) > TPMSize {
 		return failed(fmt.Errorf("the state is larger than 4 MiB: %w", redoubt.ErrInvalid))
 	}
-	address, format, err := c.tpmVolume(ctx, d)
+	address, format, err := c.volumeOf(ctx, d, vm.ProxmoxTPM)
 	if address == "" {
 		return err
 	}
