@@ -394,7 +394,7 @@ var tiers = []*group{
 				TestCutsBelowAFilter TestCutsGiveWay TestCutsLoseNoChannelEvent TestCutsOfLocalDisks TestCutsOfRBD
 				TestCutsUnderLoad TestCutsWithAnIOThread TestInspectionSparesBlockPulls TestNodesAreNotListedDuringAPull
 				TestWritesOutgrowScratchSpace`,
-			"internal/vm/storage": `TestImagesOnAShareThatRefusesRoot TestSightingOfAMountedDevice TestSightings TestSightingsOfADevice`,
+			"internal/vm/storage": `TestImagesOnAShareThatRefusesRoot TestRawImageOfAnOddSizeIsWritable TestSightingOfAMountedDevice TestSightings TestSightingsOfADevice`,
 		},
 		code: withLibvirt("internal/vm/snapshot/", "internal/vm/storage/", "internal/base/imagewatch/", "internal/base/sysfs/"),
 	},

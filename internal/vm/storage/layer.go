@@ -66,7 +66,7 @@ func (l *layer) options(user *syscall.Credential, secret func([]byte) string) ob
 	if l.rbd != nil {
 		file = l.rbd.options(secret)
 	} else {
-		file = pathOptions(user, l.path)
+		file = pathOptions(user, l.path, l.format)
 	}
 	if l.source.Slices != nil {
 		for _, s := range l.source.Slices.Slices {
@@ -83,10 +83,12 @@ func (l *layer) options(user *syscall.Credential, secret func([]byte) string) ob
 }
 
 // pathOptions bypasses the page cache where it can, because that does not see other hosts' writes.
-func pathOptions(user *syscall.Credential, path string) object {
+func pathOptions(user *syscall.Credential, path, format string) object {
 	o := object{"driver": "file", "filename": path}
 	if st, err := os.Stat(path); err == nil && st.Mode()&os.ModeDevice != 0 {
 		o["driver"] = "host_device"
+	} else if err == nil && st.Size()%4096 != 0 && format == "raw" { // QEMU may refuse to write its end directly
+		return o
 	}
 	direct := func() error {
 		f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECT, 0)
