@@ -26,6 +26,8 @@ const (
 	firstVMID     = 100
 	lastVMID      = 999_999_999
 	firstTestVMID = "9000"
+	// spareVMIDs is added to an ID that is taken. The next one is probably that of another protected VM.
+	spareVMIDs = 10_000
 
 	createTimeout = 5 * time.Minute
 )
@@ -162,15 +164,16 @@ func (p *proxmoxBackend) reserveID(b *qmBuilder, earlier string) (string, error)
 	if earlier != "" && reserve(earlier) {
 		return earlier, nil
 	}
-	n := firstVMID
+	n, step := spareVMIDs, 1
 	if b.Test != "" {
 		n, _ = strconv.Atoi(cmp.Or(b.Mapping["test.vmid"], firstTestVMID))
 	} else if b.def.Kind == vm.Proxmox {
 		n, _ = strconv.Atoi(b.def.Name)
+		step = spareVMIDs
 	}
-	for ; ; n++ {
+	for ; ; n += step {
 		if n < firstVMID || n > lastVMID {
-			n = firstVMID
+			n, step = spareVMIDs, 1
 		}
 		if id := strconv.Itoa(n); reserve(id) {
 			return id, nil

@@ -39,10 +39,10 @@ func TestEachCopyGetsAFreeID(t *testing.T) {
 		want          string
 	}{
 		{home: "105", want: "105"},
-		{home: "101", want: "103"},
-		{home: "101", want: "104"}, // 103 is reserved
+		{home: "101", want: "10101"},
+		{home: "101", want: "20101"}, // 10101 is reserved
 		{home: "101", earlier: "300", want: "300"},
-		{home: "--x", want: "100"},
+		{home: "--x", want: "10000"},
 		{home: "101", earlier: "301", order: Order{Mapping: Mapping{"vmid": "500"}}, want: "500"},
 		{home: "101", order: Order{Mapping: Mapping{"vmid": "102"}}},
 		{home: "106", order: Order{Test: "t", Mapping: Mapping{"vmid": "501"}}, want: "9001"},
