@@ -80,6 +80,7 @@ test-platform: deps ## run tests with libvirt, a booted Debian, the packages and
 
 .PHONY: test-proxmox
 test-proxmox: ## run tests on this Proxmox VE node, with VM IDs from 990000; see docs/internals/testing.md (root)
+	@[ "$$(id -u)" = 0 ] && command -v qm >/dev/null || { echo "make test-proxmox must run as root on a Proxmox VE node" >&2; exit 2; }
 	@$(TESTRUN) proxmox
 
 .PHONY: test-all

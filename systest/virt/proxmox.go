@@ -61,7 +61,7 @@ func NewProxmox(t testing.TB) *Proxmox {
 func RealProxmox(t testing.TB) *Proxmox {
 	t.Helper()
 	if _, err := exec.LookPath("qm"); err != nil || os.Geteuid() != 0 {
-		t.Fatal("this test must run as root on a Proxmox VE node")
+		t.Skip("needs root on a Proxmox VE node")
 	}
 	lock, err := os.Create("/run/lock/redoubt-test-proxmox")
 	must(t, err)
