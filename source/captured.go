@@ -99,7 +99,7 @@ func errDetached(name string) error {
 
 func errShrunk(d redoubt.Disk, size uint64) error {
 	return &redoubt.Error{Op: "use disk", Object: d.Name, Err: obstacle("the VM's disk has %d bytes, but was protected with %d bytes", size, d.Size),
-		Hint: "enlarge the disk again, or run redoubt vm protect with --exclude " + d.Name + " and then with --exclude none, which adds it at its new size"}
+		Hint: "enlarge the disk again; if the VM has another protected disk, you can instead run redoubt vm protect with --exclude " + d.Name + " and then with --exclude none, which adds it at its new size"}
 }
 
 // errStarting puts off the opening of a captured replica until Host.Run. It needs the hypervisor,

@@ -138,7 +138,7 @@ func (m *memberSetup) report(ctx context.Context, runs bool) error {
 		fmt.Fprintf(m.out, "%s has joined as a protected host at %s.\n", m.Name, m.Advertise)
 		printWaiting(m.out, waiting)
 	case m.Role == pki.RoleSource:
-		fmt.Fprintf(m.out, "%s has joined as a protected host at %s. To protect a disk, run: redoubt protect PATH\n", m.Name, m.Advertise)
+		fmt.Fprintf(m.out, "%s has joined as a protected host at %s. To protect a disk, run: redoubt protect PATH\nFor a VM, run: redoubt vm protect NAME, or on Proxmox its ID\n", m.Name, m.Advertise)
 	case m.Role == pki.RoleRelay:
 		fmt.Fprintf(m.out, "%[1]s has joined as a relay at %[2]s. Next, run on each host: redoubt join --relay %[1]s@%[2]s TOKEN\n", m.Name, m.Advertise)
 	case m.Role == pki.RoleRunner:

@@ -106,7 +106,7 @@ func until(ctx context.Context, done func() (bool, error)) error {
 }
 
 func refusal(hint, format string, v ...any) error {
-	return &redoubt.Error{Op: "move the VM's disks", Err: redoubt.NewRemoteError(fmt.Sprintf(format, v...), redoubt.ErrState), Hint: hint}
+	return &redoubt.Error{Op: "change the VM's protection", Err: redoubt.NewRemoteError(fmt.Sprintf(format, v...), redoubt.ErrState), Hint: hint}
 }
 
 // servedBy names the group of this host whose disk s is, "" if it is none's.
