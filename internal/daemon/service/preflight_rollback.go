@@ -19,8 +19,9 @@ import (
 // The point must be given as a position.
 const rollbackKind = "rollback"
 
-// disconnectWait is how long a client that has just exited may still count as connected.
-const disconnectWait = time.Second
+// disconnectWait is how long a client that has just exited may still count as connected, and a VM
+// that has just stopped as running. A host inspects its VMs every two seconds.
+const disconnectWait = 4 * time.Second
 
 func (s *failovers) rollbackPreflight(r *adminv1.CheckFailoverRequest) *preflight {
 	p := &preflight{failovers: s, request: r, kind: catalog.JobUnplanned, id: redoubt.GroupID(r.GetGroup())}
