@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/google/uuid"
 
@@ -156,7 +157,13 @@ func (c *Conn) fenceHA(ctx context.Context, vmid string, on bool) error {
 // haOptions returns the options of ha-manager set, or nil if nothing is to change.
 func haOptions(resource map[string]string, inError, on bool) (options []string) {
 	comment, marked := strings.CutPrefix(resource["comment"], fenceMark)
-	comment = strings.TrimSpace(comment)
+	if comment = strings.TrimSpace(comment); !utf8.ValidString(comment) { // Proxmox writes Latin-1 if it can
+		var text []rune
+		for _, b := range []byte(comment) {
+			text = append(text, rune(b))
+		}
+		comment = string(text)
+	}
 	state := resource["state"]
 	if on {
 		if state != "" && state != "started" && state != "enabled" {

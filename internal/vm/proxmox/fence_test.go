@@ -28,6 +28,7 @@ func TestFence(t *testing.T) {
 		{name: "in a backup", conf: "lock: backup", ha: "state started", want: ignore, err: ErrLocked},
 		{name: "being restored", conf: "lock: create", err: ErrLocked},
 		{name: "HA by default", ha: "comment the  shop", want: ignore + " the  shop && " + lock},
+		{name: "HA with Latin-1", conf: fenced, ha: "comment B\xfcro", want: ignore + " Büro"},
 		{name: "HA stopped", ha: "state stopped", want: lock},
 		{name: "HA in error", conf: fenced, ha: "state started", haState: "error", want: ha + "--state disabled --comment redoubt-fenced"},
 		{name: "HA started again", conf: fenced, ha: "state started\n\tcomment redoubt-fenced a", want: ignore + " a"},
