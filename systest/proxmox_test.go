@@ -93,6 +93,14 @@ func proxmoxUnplanned(t *testing.T, p *virt.Proxmox) {
 		return err
 	})
 	b.awaitDisk("after the rollback and a boot", guest.DiskAt(false, 2))
+
+	if p.Real { // the copy loses its disks before it is stopped, so qm stop hangs
+		b.on(b.node, "failover", "planned", vmName)
+		b.awaitDisk("of the second copy", guest.DiskAt(false, 4))
+		b.on(b.node, "failover", "cancel", vmName, "--yes")
+		b.awaitNoCopies()
+		b.awaitStatus("running")
+	}
 }
 
 // TestRealProxmoxHA fails over and back a VM that has a hook script and that the HA manager keeps running.

@@ -84,15 +84,20 @@ func (b *proxmoxBed) awaitDisk(when string, want []byte) {
 	})
 }
 
-// wantFenced waits until the protected VM is off, and checks that Proxmox refuses to start it.
-func (b *proxmoxBed) wantFenced() {
+func (b *proxmoxBed) awaitStatus(want string) {
 	b.Helper()
-	b.pve.Until("the end of the original VM", func() error {
-		if status := b.pve.QM("status", b.id); status != "status: stopped" {
+	b.pve.Until("the original VM to be "+want, func() error {
+		if status := b.pve.QM("status", b.id); status != "status: "+want {
 			return errors.New(status)
 		}
 		return nil
 	})
+}
+
+// wantFenced waits until the protected VM is off, and checks that Proxmox refuses to start it.
+func (b *proxmoxBed) wantFenced() {
+	b.Helper()
+	b.awaitStatus("stopped")
 	if _, err := b.pve.TryQM("start", b.id); err == nil || !strings.Contains(err.Error(), "VM is locked") {
 		b.Fatalf("qm start after the failover: %v; want a refusal", err)
 	}

@@ -35,12 +35,17 @@ type lastRun struct {
 	destroyed bool // by Destroy
 }
 
+// pid returns the number in a VM's PID file, or 0.
+func (c *Conn) pid(vmid string) int {
+	text, _ := os.ReadFile(c.root + runDir + vmid + ".pid")
+	pid, _ := strconv.Atoi(strings.TrimSpace(string(text)))
+	return pid
+}
+
 // Process returns Domain.Run and the command line of a VM's QEMU, or -1 and nil if the VM is off.
 func (c *Conn) Process(vmid string) (run int32, args []string) {
 	// Each failure leads to an empty command line. The file outlives a QEMU that was killed.
-	pidFile := runDir + vmid + ".pid"
-	text, _ := os.ReadFile(c.root + pidFile)
-	pid, _ := strconv.Atoi(strings.TrimSpace(string(text)))
+	pid, pidFile := c.pid(vmid), runDir+vmid+".pid"
 	stat, _ := os.ReadFile(fmt.Sprintf("%s/proc/%d/stat", c.root, pid))
 	line, _ := os.ReadFile(fmt.Sprintf("%s/proc/%d/cmdline", c.root, pid))
 	args = strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00")

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -12,11 +13,14 @@ import (
 )
 
 const (
-	// stopLimit is how long qm stop has before we tell QEMU to quit. qm sends SIGKILL after 15 seconds.
+	// stopLimit is how long qm stop has before we tell QEMU to quit.
 	stopLimit = 30 * time.Second
 	// shutdownReply is how long we wait for guest-shutdown, to which the agent replies only if it fails.
 	shutdownReply = 3 * time.Second
 )
+
+// killAfter is how long QEMU has to end. One that flushes an unreachable disk takes minutes, and qm stop waits for it.
+var killAfter = 15 * time.Second
 
 // Start starts a VM unless it has been started.
 func (c *Conn) Start(ctx context.Context, vmid string) error {
@@ -91,6 +95,11 @@ func (c *Conn) Destroy(ctx context.Context, vmid string) error {
 	defer cancel()
 	c.setDestroyed(d, true)
 	ended := func() bool { run, _ := c.Process(vmid); return run != d.Run }
+	defer time.AfterFunc(killAfter, func() {
+		if qemu, err := os.FindProcess(c.pid(vmid)); err == nil && !ended() {
+			_ = qemu.Kill() // the poll below reports a failure
+		}
+	}).Stop()
 	brief, cancelStop := context.WithTimeout(ctx, stopLimit)
 	defer cancelStop()
 	// qm fails if another task holds the VM's lock file. For an HA resource it only files a request.
@@ -118,6 +127,9 @@ func (c *Conn) DropSave(ctx context.Context, vmid string) error {
 	conf, err := c.Config(vmid)
 	if err != nil || conf["vmstate"] == "" {
 		return err
+	} else if isTrue(conf["protection"]) {
+		return &redoubt.Error{Op: "delete the saved memory of VM", Object: vmid, Hint: "turn that option off for now: qm set " + vmid + " --skiplock 1 --protection 0",
+			Err: fmt.Errorf("the VM's hibernated memory is out of date, but its Proxmox option \"protection\" forbids deleting it: %w", redoubt.ErrState)}
 	}
 	return c.set(ctx, vmid, conf, "--delete", "vmstate")
 }

@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -98,6 +99,11 @@ func TestQEMUFromStartToPowerOff(t *testing.T) {
 	if now := n.inspect(); now.State != libvirt.Off || now.Destroyed {
 		t.Errorf("after QEMU was killed the VM is %+v", now)
 	}
+
+	defer func(before time.Duration) { killAfter = before }(killAfter)
+	killAfter = time.Second
+	must(t, n.startQEMU().Process.Signal(syscall.SIGSTOP)) // like a QEMU that waits for its disks
+	must(t, n.Destroy(ctx, "101"))
 }
 
 func TestTPMStateIsStoredAndLoaded(t *testing.T) {
