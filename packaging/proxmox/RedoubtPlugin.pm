@@ -18,10 +18,10 @@ use base qw(PVE::Storage::Plugin);
 our $DIRECTORY = '/run/redoubt-volumes';
 my $NAME = qr/vm-([1-9][0-9]*)-[A-Z2-7]{16}-[a-z]+[0-9]+/;
 
-# This module is written for versions 12 to 15 of the storage interface.
+# This module is written for versions 12 to 17 of the storage interface.
 sub api {
     my $version = PVE::Storage::APIVER();
-    return $version < 12 ? 12 : $version > 15 ? 15 : $version;
+    return $version < 12 ? 12 : $version > 17 ? 17 : $version;
 }
 
 sub type { return 'redoubt'; }
