@@ -185,6 +185,11 @@ func (r *record) sameRun() bool {
 	return run == r.Proxmox.Run
 }
 
+func (r *record) migrating() bool {
+	config, err := r.Proxmox.conn().Config(r.Name)
+	return err == nil && config["lock"] == "migrate"
+}
+
 // wait returns when the cut must end, with an error if that is for lack of scratch space.
 func (h *holder) wait(ctx context.Context) (err error) {
 	for err == nil && !h.revoked() && uptime.Sleep(ctx, guardPoll) == nil {
@@ -195,7 +200,7 @@ func (h *holder) wait(ctx context.Context) (err error) {
 	return err
 }
 
-// endCut revokes the cut, and removes it from QEMU. The caller holds the VM's lock.
+// endCut revokes the cut, and removes it from QEMU. The caller or a migration holds the VM's lock.
 func (r *record) endCut() error {
 	if err := r.revoke(); err != nil || len(r.Disks) == 0 || !r.sameRun() {
 		return err
@@ -224,11 +229,14 @@ func (r *record) guardHolder(f *os.File, log *slog.Logger) error {
 			return r.remove()
 		}
 		lock, err := r.lockVM(nil)
-		if errors.Is(err, errLockHeld) {
-			time.Sleep(guardPoll) // an operation releases the lock for a moment before it uses QEMU
+		switch held := errors.Is(err, errLockHeld); {
+		case held && r.migrating():
+			// A migration keeps the lock, and fails if it meets a cut. It leaves the nodes below the top alone.
+			err = r.endCut()
+		case held:
+			time.Sleep(guardPoll) // other operations release the lock for a moment before they use QEMU
 			continue
-		}
-		if err == nil {
+		case err == nil:
 			err = errors.Join(r.endCut(), lock.Close())
 		}
 		if err == nil {

@@ -86,6 +86,15 @@ func TestProxmoxCutsSurviveCrashes(t *testing.T) {
 			setGuardLock(unix.F_WRLCK)
 		})
 	}
+	survive("a migration takes the lock before the guard", func() {
+		killAllAt("proxmox.exported")
+		defer b.unlock(b.lock())
+		b.configure("lock: migrate")
+		defer b.configure("")
+		setGuardLock(unix.F_UNLCK)
+		b.run(os.Args[0], "--"+GuardFlag, b.p.o.RunDir)
+		setGuardLock(unix.F_WRLCK)
+	})
 	survive("the run directory is lost too", func() {
 		killAllAt("proxmox.exported")
 		b.unlock(b.lock())
