@@ -142,6 +142,9 @@ func (c *capturer) beginEpoch(epoch redoubt.Epoch, id identity) (err error) {
 		} else if since != "" && c.owns(d.Name) { // otherwise the first cut reports it
 			err = errors.Join(err, c.verify.reportFullRead(d.ID, "the disk was being read in full"))
 		}
+		if w.scan == scanCompare && c.owns(d.Name) {
+			c.log.Info("the changed blocks are not known, so the disk is compared with the secondary site", "disk", d.Name)
+		}
 	}
 	if err == nil {
 		c.epoch, c.since, c.scanned, c.work = epoch, since, [2]redoubt.LSN{}, work

@@ -89,10 +89,10 @@ func proxmoxPoints(t *testing.T, p *virt.Proxmox, points int) {
 	t.Log(b.checked, "points are right")
 }
 
-// hasCompared reports whether a host has lost the record of changed blocks at any time.
+// hasCompared reports whether a host has had to compare a disk at any time.
 func (b *proxmoxBed) hasCompared() bool {
 	return slices.ContainsFunc(b.hosts, func(h captureHost) bool {
-		return strings.Contains(h.daemon.LogTail(1<<20), "record of changed blocks is gone")
+		return strings.Contains(h.daemon.LogTail(1<<20), "the disk is compared with the secondary site")
 	})
 }
 
@@ -142,7 +142,8 @@ func (b *proxmoxBed) administer(step func(string, func())) {
 		return
 	}
 	step("vzdump", func() { p.Run("vzdump", b.id, "--dumpdir", b.TempDir(), "--mode", "snapshot") })
-	if strings.Contains(p.Config(b.id), ".raw,") { // a raw file has no snapshots
+	step("a clone", func() { p.QM("clone", b.id, b.copyID) }) // it waits only a second for the lock
+	if strings.Contains(p.Config(b.id), ".raw,") {            // a raw file has no snapshots
 		step("a disk move", func() { p.QM("disk", "move", b.id, "virtio1", p.Storage, "--format", "qcow2", "--delete", "1") })
 	}
 	step("a snapshot with memory", func() { p.QM("snapshot", b.id, "first", "--vmstate", "1") })
