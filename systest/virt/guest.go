@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"time"
 
 	"github.com/redoubt-dr/redoubt/systest/guest"
 	"github.com/redoubt-dr/redoubt/systest/virt/ledger"
@@ -101,13 +102,18 @@ func (h *Host) agent(domain, command string, arguments map[string]any, result an
 // once that is above after. A guest that met wrong data or an I/O error fails the test.
 func (h *Host) Acknowledged(domain string, after uint64) (e ledger.Entry) {
 	h.t.Helper()
+	began := time.Now()
 	h.Until("writes of "+domain, func() error {
 		said := h.Shell(domain, "dmesg | grep 'I/O error' || tail -n 1 /tmp/record")
 		if _, err := fmt.Sscanf(said, ledger.Ack, &e.N, &e.Boot); err != nil && said != "" {
 			h.t.Fatalf("the guest of %s says: %s", domain, said)
 		}
 		if e.N <= after {
-			return fmt.Errorf("it is at entry %d, not above %d", e.N, after)
+			if time.Since(began) < time.Minute {
+				return fmt.Errorf("it is at entry %d, not above %d", e.N, after)
+			}
+			return fmt.Errorf("it has stalled at entry %d; requests in flight, uptime and the writer's stacks:\n%s", e.N,
+				h.Shell(domain, "cat /sys/block/vd*/inflight /proc/uptime /proc/$(pidof scribe)/task/*/stack || true"))
 		}
 		return nil
 	})

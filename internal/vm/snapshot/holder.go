@@ -5,7 +5,7 @@ package snapshot
 // A cut holds that lock throughout, so no operation ever meets its nodes or its NBD server. QEMU's
 // monitor serves one client at a time, so it is used only to begin and to end the cut.
 //
-// A daemon that is suspended must hold neither. Each cut therefore has a process of its own, the holder:
+// A cut must end even if the daemon is suspended. Each therefore has a process of its own, the holder:
 //
 //  1. It takes the VM's lock without waiting, and gives up if an operation is under way.
 //  2. It freezes and exports the views (filters.go), and answers on its standard output.
