@@ -14,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/redoubt-dr/redoubt/bench/coldcache"
 	"github.com/redoubt-dr/redoubt/bench/rig"
 	"github.com/redoubt-dr/redoubt/demo/site"
 )
@@ -37,7 +38,8 @@ type cephCluster struct {
 }
 
 // cephRivals starts a cluster with these images of random data. It returns a rival for each way to
-// attach each image. If Ceph is not installed, the report says so, and there are no rivals.
+// attach each image. With o.cold, each of them starts with empty caches. If Ceph is not installed,
+// the report says so, and there are no rivals.
 func (r *results) cephRivals(ctx context.Context, o options, images ...string) (rivals []rival, stop func(), _ error) {
 	for _, program := range []string{"ceph-mon", "ceph-osd", "rbd", "qemu-nbd"} {
 		if _, err := exec.LookPath(program); err != nil {
@@ -55,6 +57,11 @@ func (r *results) cephRivals(ctx context.Context, o options, images ...string) (
 			return nil, nil, err
 		}
 		rivals = append(rivals, c.direct(image, "writearound"), c.direct(image, "writeback"), c.throughNBD(o, image))
+	}
+	if o.cold {
+		for i, v := range rivals {
+			rivals[i] = c.cold(v)
+		}
 	}
 	r.Conditions += " The rival is " + says(ctx, "dpkg-query", "--show", "--showformat", "Ceph ${Version}", "ceph-osd") + ", with its best way to attach each image."
 	return rivals, c.stop, nil
@@ -137,6 +144,26 @@ func (c *cephCluster) throughNBD(o options, image string) rival {
 		t.stop = func() error { return errors.Join(stop(), c.settle()) }
 		return t, nil
 	}}
+}
+
+// cold makes a rival drop the cluster's caches before each measurement.
+func (c *cephCluster) cold(v rival) rival {
+	return rival{v.name, func(ctx context.Context, j job) (*target, error) {
+		if err := c.dropCaches(ctx); err != nil {
+			return nil, err
+		}
+		return v.start(ctx, j)
+	}}
+}
+
+// dropCaches empties the OSDs' caches of objects and their data, and evicts the cluster's files from the page cache.
+func (c *cephCluster) dropCaches(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, rig.Timeout)
+	defer cancel()
+	if err := command(ctx, c.dir, "ceph", "--conf", c.config(), "tell", "osd.*", "cache", "drop"); err != nil {
+		return err
+	}
+	return errors.Join(c.settle(), coldcache.Drop(c.dir))
 }
 
 // settle waits for the work that the daemons have deferred, so that the next rival does not pay for it.

@@ -35,6 +35,8 @@ cat >ceph.conf <<-END
 	[osd]
 	public addr = $2
 	cluster addr = $2
+	# Without this socket, an OSD does not answer "ceph tell" either.
+	admin socket = $1/osd\$id.sock
 	osd data = $1/osd\$id
 	bluestore block size = $3
 	bluestore debug enforce settings = ssd

@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"syscall"
 
+	"github.com/redoubt-dr/redoubt/bench/coldcache"
 	"github.com/redoubt-dr/redoubt/bench/rig"
 	"github.com/redoubt-dr/redoubt/demo/site"
 )
@@ -55,7 +56,9 @@ func (r *results) runAgainstCeph(ctx context.Context, o options, sites []rival, 
 		goals = append(goals, goal{image, 1})
 	}
 	rivals := slices.Concat(rivalsNamed(o, nbdkit, loopDirect), ceph, sites)
-	if err := r.runJobs(ctx, o, rivals, reads, goals...); err != nil {
+	readers := slices.DeleteFunc(slices.Clone(rivals), func(v rival) bool { return slices.Contains(r.writesOnly, family(v.name)) })
+	readGoals := slices.DeleteFunc(slices.Clone(goals), func(g goal) bool { return slices.Contains(r.writesOnly, g.Rival) })
+	if err := r.runJobs(ctx, o, readers, reads, readGoals...); err != nil {
 		return err
 	}
 	return r.runJobs(ctx, o, rivals, writes, goals...)
@@ -85,51 +88,93 @@ func measureUnhydrated(ctx context.Context, o options, r *results) error {
 
 // measureFirstReads needs a new site for each round, because reading hydrates the disk and fills the nodes' caches.
 func measureFirstReads(ctx context.Context, o options, r *results) error {
-	r.Conditions = fmt.Sprintf("The first %d s after %s, on a disk of %s that had only its first copy. Each round has a new site.", o.seconds, o.failoverText(), size(o.size))
+	r.Conditions = fmt.Sprintf("The first %d s after %s, on a disk of %s that had only its first copy. Each round has a new site, and all servers start with cold caches.",
+		o.seconds, o.failoverText(), size(o.size))
 	o.seconds *= 2 // runJobs halves it
+	o.cold = true
 	image := filepath.Join(o.dir, "protected")
 	if err := rig.RandomImage(image, o.size); err != nil {
 		return err
 	}
-	failedOver := rival{product, func(ctx context.Context, _ job) (*target, error) {
+	ceph, stop, err := r.cephRivals(ctx, o, cephCopies)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	rivals := append(rivalsNamed(o, nbdkit), ceph...)
+	builds, err := o.builds()
+	if err != nil {
+		return err
+	}
+	for _, build := range builds {
+		rivals = append(rivals, justFailedOver(build, image))
+	}
+	return r.runJobs(ctx, o, rivals, []string{singleRead}, goal{cephCopies, 1.2})
+}
+
+// justFailedOver protects the image with a new site for each measurement, evicts the site's files
+// from the page cache, and fails over.
+func justFailedOver(o options, image string) rival {
+	return rival{o.name, func(ctx context.Context, _ job) (*target, error) {
 		p, err := protect(ctx, o, image, site.Options{})
 		if err != nil {
 			return nil, err
 		}
-		syscall.Sync()
-		if err := p.failOver(ctx, o); err != nil {
+		if err = errors.Join(coldcache.Drop(p.Dir), setCache(image, true)); err == nil {
+			err = p.failOver(ctx, o)
+		}
+		if err != nil {
 			return nil, errors.Join(err, p.remove())
 		}
 		return &target{engine: nbdEngine(p.disk.Socket, p.disk.Export), stop: p.remove}, nil
 	}}
-	return r.runJobs(ctx, o, append(rivalsNamed(o, nbdkit), failedOver), []string{singleRead})
 }
 
 func measureFailover(ctx context.Context, o options, r *results) error {
 	r.Conditions = fmt.Sprintf("A disk of %s, read once after %s. Sequential writes cover %s once. Flushes are stored on the site.", size(o.size), o.failoverText(), size(o.long))
 	r.cpuGoals = map[string]float64{seqWrite: 0.65}
-	sites, stop, err := protectEach(ctx, o, func(p *protected) error {
-		if err := p.failOver(ctx, o); err != nil {
-			return err
-		}
-		readAll := job{name: "read-all", disk: diskLong, text: "[read-all]\nrw=read\nbs=128k\niodepth=8\n"}
-		whole := o
-		whole.long = o.size
-		if _, err := measure(ctx, whole, load{job: readAll}, &target{engine: nbdEngine(p.disk.Socket, p.disk.Export)}); err != nil {
-			return err
-		}
-		if err := p.awaitSteadyState(ctx); err != nil {
-			return err
-		}
-		hydrated, err := p.hydrated(ctx)
-		r.Conditions += fmt.Sprintf(" When the rounds began, %s had hydrated %.0f %% of it.", p.name, hydrated)
-		return err
-	})
+	sites, stop, err := protectEach(ctx, o, func(p *protected) error { return r.failOverAndRead(ctx, o, p) })
 	if err != nil {
 		return err
 	}
 	defer stop()
-	return r.runAgainstCeph(ctx, o, sites, reads, cephCopies, cephErasure)
+	if o.unplanned {
+		return r.runAgainstCeph(ctx, o, sites, reads, cephCopies, cephErasure)
+	}
+	alone := o
+	alone.name, alone.dir, alone.unplanned = hostless, filepath.Join(o.dir, "u"), true
+	if err := os.Mkdir(alone.dir, 0o700); err != nil {
+		return err
+	}
+	p, err := protectRandom(ctx, alone)
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	r.Conditions += " The rows without a host are from a second site, after an unplanned failover."
+	if err := r.failOverAndRead(ctx, alone, p); err != nil {
+		return err
+	}
+	r.writesOnly = []string{hostless, cephJournal} // Neither a host nor a journal takes part in reads.
+	return r.runAgainstCeph(ctx, o, append(sites, p.rival()), reads, cephCopies, cephErasure, cephJournal)
+}
+
+// failOverAndRead fails over, reads the whole disk once, and waits until the site is idle.
+func (r *results) failOverAndRead(ctx context.Context, o options, p *protected) error {
+	if err := p.failOver(ctx, o); err != nil {
+		return err
+	}
+	readAll := job{name: "read-all", disk: diskLong, text: "[read-all]\nrw=read\nbs=128k\niodepth=8\n"}
+	o.long = o.size
+	if _, err := measure(ctx, o, load{job: readAll}, &target{engine: nbdEngine(p.disk.Socket, p.disk.Export)}); err != nil {
+		return err
+	}
+	if err := p.awaitSteadyState(ctx); err != nil {
+		return err
+	}
+	hydrated, err := p.hydrated(ctx)
+	r.Conditions += fmt.Sprintf(" When the rounds began, %s had hydrated %.0f %% of it.", p.name, hydrated)
+	return err
 }
 
 func measureUnreplicated(ctx context.Context, o options, r *results) error {

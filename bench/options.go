@@ -55,7 +55,7 @@ func parse(args []string) (options, error) {
 	fs.Int64Var(&o.size, "mib", defaultMiB, "size of the disk in MiB (matrix: 512)")
 	fs.Int64Var(&o.long, "long-mib", 4096, "size in MiB of the disk that the sequential rows write once from end to end")
 	fs.Int64Var(&o.vast, "vast-mib", 0, "size in MiB of the disk that the sustained rows write once (default: twice the long one)")
-	fs.StringVar(&o.with, "with", "", "add this git revision as a rival to the sections replicated, failover, copy and matrix")
+	fs.StringVar(&o.with, "with", "", "add this git revision as a rival to the sections replicated, first, failover, copy and matrix")
 	fs.BoolVar(&o.cold, "cold", false, "each measurement begins with none of its image in the page cache, instead of all")
 	fs.BoolVar(&quick, "quick", false, "3 shorter rounds on smaller disks")
 	fs.StringVar(&only, "only", "", "only rivals whose name matches this expression")

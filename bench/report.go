@@ -46,6 +46,7 @@ type results struct {
 	Incomplete string `json:"incomplete,omitempty"`
 	jobs       []job
 	earlier    string             // the rival that is another revision, if any
+	writesOnly []string           // rivals that run no read jobs
 	cpuGoals   map[string]float64 // by job: the highest ratio of processor time to that rival's
 	machine    *facts
 }
@@ -81,19 +82,19 @@ func (r *results) cell(job, rival string) *cell {
 // best returns the cell of a rival's fastest variant, or nil.
 func (r *results) best(job, rival string) (best *cell) {
 	for _, c := range r.Cells {
-		if c.Job == job && c.family() == rival && (best == nil || c.Median.IOPS > best.Median.IOPS) {
+		if c.Job == job && family(c.Rival) == rival && (best == nil || c.Median.IOPS > best.Median.IOPS) {
 			best = c
 		}
 	}
 	return best
 }
 
-// family returns the rival's name without its variant.
-func (c *cell) family() string {
-	if strings.HasPrefix(c.Rival, product) { // the name of a revision may contain the mark
-		return c.Rival
+// family returns a rival's name without its variant.
+func family(rival string) string {
+	if strings.HasPrefix(rival, product) { // the name of a revision may contain the mark
+		return rival
 	}
-	name, _, _ := strings.Cut(c.Rival, variantMark)
+	name, _, _ := strings.Cut(rival, variantMark)
 	return name
 }
 
@@ -106,11 +107,11 @@ func (r *results) add(job, rival string, m measurement) {
 	c.Runs = append(c.Runs, m)
 }
 
-// rivalNames returns the rivals of the fio jobs, sorted, without the subject and the ceiling.
+// rivalNames returns the rivals of the fio jobs, sorted, without Redoubt's own sites and the ceiling.
 func (r *results) rivalNames() []string {
 	var out []string
 	for _, c := range r.Cells {
-		if name := c.family(); name != r.Subject && name != ceiling && !slices.Contains(out, name) {
+		if name := family(c.Rival); name != r.Subject && name != hostless && name != ceiling && !slices.Contains(out, name) {
 			out = append(out, name)
 		}
 	}

@@ -158,3 +158,18 @@ func TestABusyMachineIsNamed(t *testing.T) {
 		t.Errorf("table:\n%s", md)
 	}
 }
+
+func TestWritesAfterAFailoverAreComparedLikeWithLike(t *testing.T) {
+	r := &results{Name: "failover", Subject: product, jobs: []job{{name: seqWrite, title: "j", targets: []goal{{cephCopies, 1}, {cephErasure, 1}, {cephJournal, 1}}}}}
+	for rival, v := range map[string]float64{product: 10, hostless: 30, cephCopies + "/a": 20, cephErasure + "/a": 40, cephJournal + "/a": 5} {
+		r.add(seqWrite, rival, measurement{IOPS: v})
+	}
+	rep := reportOf(r)
+	wantText(t, rep.summary(), `| After a failover: 128 KiB sequential writes | 10 IOPS | ceph-copies: 20 | 0.50 | ≥ 1 | **missed** |
+|  |  | ceph-journal: 5.00 | 2.00 | ≥ 1 | met |
+| After a failover: 128 KiB sequential writes, without a host | 30 IOPS | ceph-copies: 20 | 1.50 | ≥ 1 | met |
+`)
+	if table := r.table(); strings.Contains(table, hostless) {
+		t.Errorf("the site without a host is shown as a rival:\n%s", table)
+	}
+}

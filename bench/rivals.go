@@ -34,6 +34,7 @@ const (
 	loopDirect   = "loop-direct"
 	loopBuffered = "loop-buffered"
 	replicated   = "redoubt-replicated"
+	hostless     = "redoubt-without-host" // after a failover, without reverse replication
 	ceiling      = "nbdkit-null"
 )
 

@@ -100,6 +100,9 @@ func (w *row) verdict() string {
 // ownGoal is the share of its speed without replication that a disk must keep in the matrix.
 var ownGoal = []goal{{product, 0.5}}
 
+// withoutHost ends the names of the rows that were measured without reverse replication.
+const withoutHost = ", without a host"
+
 // jobRows returns the rows of a fio job: one for each rival, then its other figures.
 func (r *results) jobRows(j job) (rows []*row) {
 	own := r.cell(j.name, r.Subject)
@@ -132,6 +135,9 @@ func (r *results) jobRows(j job) (rows []*row) {
 			&row{Name: "First read after the restart", Unit: "s", Max: restartGoal, Values: own.values(func(m measurement) float64 { return m.Restart.Seconds })})
 	}
 	rows = append(rows, r.costRows(j.name, own)...)
+	if alone := r.cell(j.name, hostless); alone != nil {
+		rows = append(rows, &row{Name: j.title + withoutHost, Unit: unit, Rival: cephCopies, Min: 1, Values: alone.values(of), RivalValues: r.best(j.name, cephCopies).values(of)})
+	}
 	if rep := own.Runs[0].Replication; rep != nil && rep.RPO != nil {
 		lag := &row{Name: "… highest lag at half of that rate", Unit: "s", Max: rpoGoal, EveryRound: true}
 		for _, m := range own.Runs {
