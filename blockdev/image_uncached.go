@@ -93,14 +93,18 @@ func (im *Image) readUncached(p []byte, off uint64) error {
 	return im.readError(im.readAndDrop(p, off))
 }
 
-// readDirect reads through an aligned buffer, so p and off may be anything.
+// readDirect reads through an aligned buffer where p or off is not aligned.
 func (im *Image) readDirect(p []byte, off uint64) error {
 	buf := slab.Get(uncachedPiece)
 	defer slab.Put(buf)
 	for len(p) > 0 {
 		skip := int(off % uncachedAlign)
 		want := min(uncachedPiece, (skip+len(p)+uncachedAlign-1)&^(uncachedAlign-1))
-		n, err := unix.Pread(im.uncached.fd, buf[:want], int64(off)-int64(skip))
+		into, inPlace := buf, skip == 0 && want <= len(p) && len(slab.FromPage(p)) == len(p)
+		if inPlace {
+			into = p
+		}
+		n, err := unix.Pread(im.uncached.fd, into[:want], int64(off)-int64(skip))
 		switch {
 		case err == unix.EINTR:
 			continue
@@ -109,7 +113,9 @@ func (im *Image) readDirect(p []byte, off uint64) error {
 		case n <= skip:
 			return io.ErrUnexpectedEOF
 		}
-		n = copy(p, buf[skip:n])
+		if !inPlace {
+			n = copy(p, buf[skip:n])
+		}
 		p, off = p[n:], off+uint64(n)
 	}
 	return nil
