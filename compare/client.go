@@ -1,6 +1,8 @@
 package compare
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -12,8 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
-// Client asks one server. Questions are asked and answers taken by one
-// goroutine, in order; several may be under way.
+// Client sends requests to one server. It is for one goroutine, except that calls of Differ may overlap.
 type Client struct {
 	conn *wire.Conn
 	end  context.CancelFunc
@@ -21,6 +22,10 @@ type Client struct {
 	wg   sync.WaitGroup
 
 	direct *direct // in place of all the above, for a store in this process
+
+	sending  chan struct{} // held while a request takes its place in the order, and is sent
+	received chan struct{} // closed when the last request so far has its response; nil if there was none
+	failed   error         // why no more responses arrive; for the request whose response is next
 
 	revision  int    // of the server's protocol, known after Open
 	hashBytes uint64 // of answers so far
@@ -30,7 +35,7 @@ type Client struct {
 // fails. The connection is closed when ctx is done.
 func NewClient(ctx context.Context, conn net.Conn) (*Client, error) {
 	ctx, end := context.WithCancel(ctx)
-	c := &Client{conn: newConn(conn, maxResponse), end: end}
+	c := &Client{conn: newConn(conn, maxResponse), end: end, sending: make(chan struct{}, 1)}
 	c.stop = context.AfterFunc(ctx, func() { conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(openTimeout))
 	if err := c.conn.Greet(); err != nil {
@@ -46,6 +51,7 @@ func NewClient(ctx context.Context, conn net.Conn) (*Client, error) {
 // Close ends the connection.
 func (c *Client) Close() {
 	if c.direct != nil {
+		c.wg.Wait()
 		c.direct.server.close()
 		return
 	}
@@ -91,16 +97,40 @@ func (c *Client) take(want uint8) ([]byte, error) {
 	}
 }
 
+// request sends a request and returns the body of its response, which must be of type want. Calls may
+// overlap: each sends at once, and receives after those before it.
+func (c *Client) request(typ uint8, body []byte, want uint8) ([]byte, error) {
+	c.sending <- struct{}{}
+	err := c.write(typ, body)
+	if c.direct != nil { // The response is there already.
+		defer func() { <-c.sending }()
+		if err != nil {
+			return nil, err
+		}
+		return c.take(want)
+	}
+	before, received := c.received, make(chan struct{})
+	c.received = received
+	<-c.sending
+	defer close(received)
+	if before != nil {
+		<-before
+	}
+	// After an error frame, the other requests would only report that the connection has ended.
+	if c.failed = cmp.Or(c.failed, err); c.failed != nil {
+		return nil, c.failed
+	}
+	body, c.failed = c.take(want)
+	return bytes.Clone(body), c.failed
+}
+
 // Open opens a group's disks at a position, in place of what the slot had.
 func (c *Client) Open(a Ask) (Opened, error) {
 	b, err := json.Marshal(a)
 	if err != nil {
 		return Opened{}, err
 	}
-	if err := c.write(frameOpen, b); err != nil {
-		return Opened{}, err
-	}
-	if b, err = c.take(frameOpened); err != nil {
+	if b, err = c.request(frameOpen, b, frameOpened); err != nil {
 		return Opened{}, err
 	}
 	o, err := wire.DecodeJSON[Opened](b)
@@ -117,6 +147,15 @@ func (c *Client) AskSums(slot int, d redoubt.DiskID, first uint64, count int) er
 // were asked for.
 func (c *Client) TakeSums(out []Sum) error {
 	b, err := c.take(frameRuns)
+	if err != nil {
+		return err
+	}
+	return decodeRuns(b, ZeroSum(), out)
+}
+
+// sums is AskSums and TakeSums for calls that overlap.
+func (c *Client) sums(slot int, d redoubt.DiskID, first uint64, out []Sum) error {
+	b, err := c.request(frameSums, sumsRequest{uint8(slot), d, first, uint32(len(out))}.encode(), frameRuns)
 	if err != nil {
 		return err
 	}
@@ -176,10 +215,7 @@ func (c *Client) ask(slot int, d redoubt.DiskID, ws []want) ([]byte, error) {
 	if len(ws) == 0 {
 		return nil, nil
 	}
-	if err := c.write(frameDetail, encodeWants(uint8(slot), d, ws)); err != nil {
-		return nil, err
-	}
-	b, err := c.take(frameDetailed)
+	b, err := c.request(frameDetail, encodeWants(uint8(slot), d, ws), frameDetailed)
 	if err != nil {
 		return nil, err
 	}
@@ -200,10 +236,7 @@ func (c *Client) Report(r Record) error {
 	if err != nil {
 		return err
 	}
-	if err := c.write(frameReport, b); err != nil {
-		return err
-	}
-	_, err = c.take(frameNoted)
+	_, err = c.request(frameReport, b, frameNoted)
 	return err
 }
 

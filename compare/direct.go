@@ -20,7 +20,7 @@ type frame struct {
 
 // NewDirectClient returns a client of a store in this process, which sees it as peer.
 func NewDirectClient(ctx context.Context, st Store, peer pki.Identity) *Client {
-	return &Client{direct: &direct{server: &serverConn{store: st, peer: peer, ctx: ctx}}}
+	return &Client{direct: &direct{server: &serverConn{store: st, peer: peer, ctx: ctx}}, sending: make(chan struct{}, 1)}
 }
 
 func (d *direct) write(typ uint8, body []byte) error {

@@ -89,10 +89,7 @@ func (c *Client) callSince(revision int, typ uint8, request any, answer uint8) (
 	if err != nil {
 		return nil, err
 	}
-	if err := c.write(typ, b); err != nil {
-		return nil, err
-	}
-	return c.take(answer)
+	return c.request(typ, b, answer)
 }
 
 // Tell has the server store s for the group that was opened last. Like Save and Read, it

@@ -17,12 +17,14 @@ type opened struct {
 	image    Image
 	scanner  *scanner
 	readable bool // the client may read its data
+	reuse    bool // see Ask.StoredLeaves
 	at       redoubt.DiskID
 	trees    map[uint64]*Tree // of chunks of disk at; at most keptTrees
+	order    []uint64         // their chunks, oldest first
 }
 
-// keptTrees bounds the memory for trees: one is about 9 KiB.
-const keptTrees = 2 * WindowChunks
+// keptTrees covers the windows that a Differ has under way. A tree takes about 9 KiB.
+const keptTrees = mostWindows*differData + WindowChunks
 
 func (p *serverConn) open(a Ask) ([]byte, error) {
 	if otherGroup := p.group != "" && p.group != a.Group; a.Slot < 0 || a.Slot >= slots || otherGroup {
@@ -47,7 +49,7 @@ func (p *serverConn) open(a Ask) ([]byte, error) {
 	if p.first == nil {
 		p.first = im
 	}
-	p.slot[a.Slot] = &opened{image: im, scanner: scanImage(im, a.Stored), readable: isReadable(im)}
+	p.slot[a.Slot] = &opened{image: im, scanner: scanImage(im, a.Stored), readable: isReadable(im), reuse: a.Stored && a.StoredLeaves}
 	answer := Opened{At: im.Position(), Disks: im.Disks(), Revision: revision}
 	if point, ok := im.(identifier); ok && a.Identify {
 		if answer.Last, err = point.Identify(ctx); err != nil {
@@ -88,9 +90,9 @@ func (p *serverConn) sums(q sumsRequest) ([]byte, error) {
 		return nil, wire.BadFrame("the peer requested checksums up to chunk %d, but the disk has %d chunks", q.first+uint64(q.count), n)
 	}
 	out := make([]Sum, q.count)
-	o.at, o.trees = disk.ID, map[uint64]*Tree{}
 	err = o.scanner.each(p.ctx, disk, q.first, q.first+uint64(q.count), func(c uint64, sum Sum, t *Tree) {
 		out[c-q.first] = sum
+		delete(o.trees, c) // A live image may have changed.
 		o.keep(disk.ID, c, t)
 	})
 	return appendRuns(nil, out, ZeroSum()), err
@@ -101,10 +103,14 @@ func (o *opened) keep(d redoubt.DiskID, c uint64, t *Tree) {
 	if t == nil || t == zeroTree() || !t.complete() {
 		return
 	}
-	if o.trees == nil || o.at != d || len(o.trees) >= keptTrees {
-		o.at, o.trees = d, map[uint64]*Tree{}
+	if o.trees == nil || o.at != d {
+		o.at, o.trees, o.order = d, map[uint64]*Tree{}, nil
 	}
-	o.trees[c] = t
+	if len(o.order) == keptTrees {
+		delete(o.trees, o.order[0])
+		o.order = o.order[1:]
+	}
+	o.trees[c], o.order = t, append(o.order, c)
 }
 
 func (p *serverConn) detail(slot uint8, d redoubt.DiskID, ws []want) ([]byte, error) {
@@ -129,10 +135,17 @@ func (p *serverConn) detail(slot uint8, d redoubt.DiskID, ws []want) ([]byte, er
 	return out, nil
 }
 
-// tree hashes as much of a chunk as w needs. It never uses a stored sum.
+// tree hashes as much of a chunk as w needs. It uses stored sums only if the client has allowed that.
 func (o *opened) tree(ctx context.Context, d redoubt.Disk, w want) (*Tree, error) {
 	if first, _, err := o.scanner.dataChunks(d, w.chunk, w.chunk+1); err != nil || first > w.chunk {
 		return zeroTree(), err
+	}
+	if o.reuse {
+		trees, err := o.scanner.hash(ctx, d, w.chunk, w.chunk+1, true)
+		if err != nil {
+			return nil, err
+		}
+		return trees[0], nil
 	}
 	return o.scanner.hashNodes(ctx, d, w.chunk, cmp.Or(w.nodes, allNodes))
 }

@@ -81,6 +81,9 @@ type Ask struct {
 	Torn bool `json:"torn,omitempty"`
 	// Stored lets the server answer with stored sums instead of reading the data again.
 	Stored bool `json:"stored,omitempty"`
+	// StoredLeaves extends that to the sums within a chunk. It is for a client that only sends what differs,
+	// and does not report it as damage.
+	StoredLeaves bool `json:"stored_leaves,omitempty"`
 	// Identify asks for Opened.Last.
 	Identify bool `json:"identify,omitempty"`
 	// Branch is the ID of a branch that the host is about to base on the point. The server pins the point.

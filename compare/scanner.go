@@ -21,6 +21,12 @@ type Disks interface {
 	NextData(d redoubt.DiskID, from uint64) (redoubt.Extent, bool)
 }
 
+// Pacer decides when the local disks are read. Several comparisons may share one.
+type Pacer interface {
+	// Begin returns when about n bytes may be read and hashed. The caller calls end after that.
+	Begin(ctx context.Context, n int64) (end func(), err error)
+}
+
 const (
 	// readAhead is how many chunks are read at once: it is what a View gives from
 	// one place at most.
@@ -35,7 +41,8 @@ const (
 type scanner struct {
 	nextData func(d redoubt.DiskID, from uint64) (redoubt.Extent, bool, error)
 	read     func(ctx context.Context, d redoubt.DiskID, p []byte, off uint64) error
-	parallel int // how many reads may run at once
+	parallel int        // how many reads may run at once
+	lastData DiskExtent // is not looked up again, because a file system searches up to its end each time
 
 	digests    Digests // may be nil
 	useStored  bool    // take sums from digests where it has them
@@ -43,13 +50,14 @@ type scanner struct {
 
 	rate      int64 // bytes a second; 0: no limit
 	limit     throttle.Limiter
+	pacer     Pacer  // may be nil
 	dataBytes uint64 // read so far
 	holeBytes uint64
 }
 
-func scanDisks(d Disks, rate int64) *scanner {
+func scanDisks(d Disks, rate int64, pacer Pacer) *scanner {
 	return &scanner{
-		rate: rate, parallel: 1,
+		rate: rate, pacer: pacer, parallel: 1,
 		nextData: func(id redoubt.DiskID, from uint64) (redoubt.Extent, bool, error) {
 			e, ok := d.NextData(id, from)
 			return e, ok, nil
@@ -68,14 +76,26 @@ func scanImage(im Image, useStored bool) *scanner {
 	return s
 }
 
+// begin is Pacer.Begin.
+func (s *scanner) begin(ctx context.Context, n uint64) (end func(), err error) {
+	if s.pacer == nil {
+		return func() {}, nil
+	}
+	return s.pacer.Begin(ctx, int64(n))
+}
+
 // cost is the work done so far, in bytes of data.
 func (s *scanner) cost() uint64 { return s.dataBytes + s.holeBytes/holeDiscount }
 
 // dataChunks returns the first run of chunks in [from, to) that may hold data, or (to, to).
 func (s *scanner) dataChunks(d redoubt.Disk, from, to uint64) (first, end uint64, err error) {
-	e, ok, err := s.nextData(d.ID, from*ChunkSize)
-	if err != nil || !ok {
-		return to, to, err
+	e := s.lastData.Extent
+	if s.lastData.Disk != d.ID || from*ChunkSize < e.Off || from*ChunkSize >= e.End() {
+		var ok bool
+		if e, ok, err = s.nextData(d.ID, from*ChunkSize); err != nil || !ok {
+			return to, to, err
+		}
+		s.lastData = DiskExtent{d.ID, e}
 	}
 	first = min(to, max(from, e.Off/ChunkSize))
 	return first, min(to, max(first+1, chunks(e.End()))), nil
@@ -95,7 +115,8 @@ func (s *scanner) window(d redoubt.Disk, from, to, maxData uint64) (uint64, erro
 	return from, nil
 }
 
-// each calls fn for the chunks [from, to) in order. The tree is nil if the sum is a stored one.
+// each calls fn for the chunks [from, to) in order. The tree is nil if the sum is a stored one, and
+// zeroTree for a hole that was not read.
 func (s *scanner) each(ctx context.Context, d redoubt.Disk, from, to uint64, fn func(c uint64, sum Sum, t *Tree)) error {
 	for c := from; c < to; {
 		first, end, err := s.dataChunks(d, c, to)
@@ -178,6 +199,11 @@ func (s *scanner) hole(ctx context.Context, d redoubt.Disk, c uint64) (*Tree, er
 	if err := s.limit.Wait(ctx, ChunkSize/holeDiscount, s.rate); err != nil {
 		return nil, err
 	}
+	end, err := s.begin(ctx, ChunkSize)
+	if err != nil {
+		return nil, err
+	}
+	defer end()
 	trees, _, err := s.readTrees(ctx, d, c, make([]Leaves, 1))
 	if err != nil {
 		return nil, err
@@ -192,6 +218,10 @@ func (s *scanner) hole(ctx context.Context, d redoubt.Disk, c uint64) (*Tree, er
 // hash reads the chunks [from, to), and records their sums. With reuse, it does not read the blocks
 // whose sums are stored.
 func (s *scanner) hash(ctx context.Context, d redoubt.Disk, from, to uint64, reuse bool) (trees []*Tree, err error) {
+	end, err := s.begin(ctx, (to-from)*ChunkSize)
+	if err != nil {
+		return nil, err
+	}
 	var n uint64
 	hash := func(leaves []Leaves) (sums []Sum, err error) {
 		if !reuse {
@@ -208,7 +238,7 @@ func (s *scanner) hash(ctx context.Context, d redoubt.Disk, from, to uint64, reu
 	} else {
 		err = s.record(ctx, d, from, to, func() ([]Sum, error) { return hash(make([]Leaves, to-from)) })
 	}
-	if err != nil {
+	if end(); err != nil {
 		return nil, err
 	}
 	s.dataBytes += n
@@ -241,9 +271,15 @@ func (s *scanner) hashNodes(ctx context.Context, d redoubt.Disk, c uint64, nodes
 		}
 		return nil, nil
 	}
-	if err := s.limit.Wait(ctx, int64(bits.OnesCount16(nodes))*nodeSize, s.rate); err != nil {
+	size := uint64(bits.OnesCount16(nodes)) * nodeSize
+	if err := s.limit.Wait(ctx, int64(size), s.rate); err != nil {
 		return nil, err
 	}
+	end, err := s.begin(ctx, size)
+	if err != nil {
+		return nil, err
+	}
+	defer end()
 	if err := s.record(ctx, d, c, c, read); err != nil { // it stores nothing, but waits for writes to be visible
 		return nil, err
 	}

@@ -41,7 +41,7 @@ type Store interface {
 }
 
 // maxClients is how many connections a server answers at once: each takes about
-// 6 MiB of memory.
+// 8 MiB of memory.
 const maxClients = 16
 
 // maxPerPeer is how many of them one host may have, so that it does not keep the

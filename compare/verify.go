@@ -37,6 +37,7 @@ type Options struct {
 	// Writes may be asked by one goroutine.
 	Writes Writes
 	Rate   int64 // bytes a second that are read here at most; 0: no limit
+	Pacer  Pacer // admits the reads here; may be nil
 	Now    func() time.Time
 	// Progress, if set, is told how many of all blocks were looked at.
 	Progress func(done, all uint64)
@@ -148,7 +149,7 @@ func Verify(ctx context.Context, c *Client, o Options) (Record, error) {
 // VerifyPart is like Verify, but begins at from, stops after it has read about budget bytes
 // (0: at the end), and reports nothing to the server.
 func VerifyPart(ctx context.Context, c *Client, o Options, from Place, budget uint64) (Part, error) {
-	v := &verification{o: o, c: c, l: scanDisks(o.Disks, o.Rate), budget: budget, roots: NewRoots(), dirty: map[redoubt.DiskID]*writtenBlocks{}, later: map[redoubt.DiskID]map[uint64]Mask{}}
+	v := &verification{o: o, c: c, l: scanDisks(o.Disks, o.Rate, o.Pacer), budget: budget, roots: NewRoots(), dirty: map[redoubt.DiskID]*writtenBlocks{}, later: map[redoubt.DiskID]map[uint64]Mask{}}
 	v.l.digests, v.l.useStored, v.l.holeStride = o.Digests, o.Digests != nil, o.HoleStride
 	v.rec.Started, v.rec.Compared, v.rec.Passes = o.Now().UnixNano(), true, 1
 	if err := v.begin(ctx); err != nil {

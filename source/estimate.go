@@ -2,16 +2,18 @@ package source
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/disk/capture"
 )
 
 const (
 	// trialTime is how long a comparison is tried, to measure its speed.
 	trialTime = time.Second
+	// firstTrial is the least that it covers of each disk.
+	firstTrial = 64 << 20
 	// trialValid is how long the result is used. The console repeats a dry run every few seconds.
 	trialValid = 10 * time.Minute
 )
@@ -85,7 +87,7 @@ func (c *capturer) tryComparison(ctx context.Context, cut capture.Cut) (readCost
 		return cost, err
 	}
 	defer differ.Client.Close()
-	differ.Rate, differ.Urgent = 0, true
+	differ.Rate, differ.Pacer, differ.Urgent = 0, nil, true
 	if err := differ.Open(); err != nil {
 		return cost, err
 	}
@@ -95,15 +97,16 @@ func (c *capturer) tryComparison(ctx context.Context, cut capture.Cut) (readCost
 		if !hasData || !c.owns(d.Name) {
 			continue
 		}
-		began, end := time.Now(), d.Size
-		err := differ.Each(ctx, d, first.Off, func(_ []redoubt.Extent, upTo uint64) error {
-			if end = upTo; time.Since(began) >= trialTime/time.Duration(len(disks)) {
-				return errYield
+		// It compares whole parts, each twice as large as the last. Stopping within one would leave out
+		// what the Differ has read ahead.
+		began, end, share := time.Now(), first.Off-first.Off%compare.ChunkSize, trialTime/time.Duration(len(disks))
+		for size := uint64(firstTrial); end < d.Size && 2*time.Since(began) < share; size *= 2 {
+			part := d
+			part.Size = min(d.Size, end+size)
+			if err := differ.Each(ctx, part, end, func([]redoubt.Extent, uint64) error { return nil }); err != nil {
+				return cost, err
 			}
-			return nil
-		})
-		if err != nil && !errors.Is(err, errYield) {
-			return cost, err
+			end = part.Size
 		}
 		took, tried := time.Since(began), dataBytes(cut, d, 0, end)
 		data := tried + dataBytes(cut, d, end, d.Size)

@@ -51,7 +51,7 @@ If two hosts claim to be the group's source, such as a server and its clone, cho
 
 // awaitResync polls until the group has points again. An interrupted wait stops nothing.
 func (a *app) awaitResync(ctx context.Context, group string) error {
-	for ctx, w := range a.poll(ctx, "the resynchronisation of "+group, group, 300*time.Millisecond) {
+	for ctx, w := range a.poll(ctx, "the resynchronisation of "+group, group, 100*time.Millisecond) {
 		_, g, err := a.findGroup(ctx, group)
 		switch {
 		case err != nil:

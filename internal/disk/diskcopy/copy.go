@@ -1,6 +1,7 @@
 package diskcopy
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -9,15 +10,15 @@ import (
 	"github.com/redoubt-dr/redoubt/compare"
 )
 
-// windowCost is what a compared window counts towards the next saving of the progress. At most
-// 1 GiB is compared again after a crash.
-const windowCost = saveEvery / 16
+// compareDiscount is how many times less a compared byte counts towards the next saving of the progress
+// than a sent one. At most 1 GiB is compared again after a crash.
+const compareDiscount = 16
 
 // CopyData sends all data of the disks that the copy has not passed yet.
 func (q *Queue) CopyData(ctx context.Context, disks []redoubt.Disk, next NextData) error {
 	return q.copy(ctx, disks, func(w *Work) error {
 		w.ScanData(next)
-		return nil
+		return q.sendScanned(ctx, w)
 	})
 }
 
@@ -33,35 +34,41 @@ func (q *Queue) CopyDiffering(ctx context.Context, disks []redoubt.Disk, differ 
 		if differ.Smaller(w.Disk) {
 			return fmt.Errorf("the other site has not yet received the new size of disk %s: %w", w.Disk.Name, redoubt.ErrUnavailable)
 		}
-		if err := w.Compare(ctx, differ, func() bool { return true }); err != nil {
-			return err
-		}
-		q.unsaved += windowCost
-		return sync()
+		var sendErr error
+		err := w.Compare(ctx, differ, func() bool {
+			q.unsaved += (w.Next - q.scanned.Passed(w.Disk)) / compareDiscount
+			if sendErr = sync(); sendErr == nil {
+				sendErr = q.sendScanned(ctx, w)
+			}
+			return sendErr != nil
+		})
+		return cmp.Or(sendErr, err)
 	})
 }
 
-// copy alternates between a step of the scan and sending what that has found. The disks are in the
-// order of their numbers. After an error it can be called again, and repeats only the last step.
-func (q *Queue) copy(ctx context.Context, disks []redoubt.Disk, step func(*Work) error) error {
+// copy calls scan until it has passed all disks, which are in the order of their numbers. After an
+// error it can be called again, and repeats only what scan has not sent.
+func (q *Queue) copy(ctx context.Context, disks []redoubt.Disk, scan func(*Work) error) error {
 	for _, d := range disks {
 		for q.scanned.Passed(d) < d.Size {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			w := &Work{Disk: d, Next: q.scanned.Passed(d)}
-			if err := step(w); err != nil {
-				return err
-			}
-			if err := q.Send(ctx, d.ID, w.Runs(math.MaxInt)...); err != nil {
-				return err
-			}
-			q.scanned = Progress{Disk: d.ID, Next: w.Next}
-			q.unacked = append(q.unacked, record{disk: d.ID, extent: redoubt.Extent{Off: w.Next}}) // it counts once those before it do
-			if err := q.report(); err != nil {
+			if err := scan(&Work{Disk: d, Next: q.scanned.Passed(d)}); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// sendScanned sends what the scan has found so far, and notes how far it has come.
+func (q *Queue) sendScanned(ctx context.Context, w *Work) error {
+	if err := q.Send(ctx, w.Disk.ID, w.Runs(math.MaxInt)...); err != nil {
+		return err
+	}
+	w.pending.Clear()
+	q.scanned = Progress{Disk: w.Disk.ID, Next: w.Next}
+	q.unacked = append(q.unacked, record{disk: w.Disk.ID, extent: redoubt.Extent{Off: w.Next}}) // it counts once those before it do
+	return q.report()
 }
