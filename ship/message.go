@@ -143,6 +143,8 @@ type Welcome struct {
 	Answer     *Answer          `json:"answer,omitempty"`    // to Ask; a receiver that does not know Ask gives none
 	UUID       string           `json:"uuid,omitempty"`      // of the group, if the sender has another one
 	Journal    string           `json:"journal,omitempty"`   // of a replica: names its journal
+	// OwnerAddr is the address of Owner, which has the group's stored checksums.
+	OwnerAddr string `json:"owner_addr,omitempty"`
 	// FirstEpoch is as in Hello, or Epoch if the group has not failed over. Only a node sends it.
 	FirstEpoch redoubt.Epoch `json:"first_epoch,omitempty"`
 	// Unknown says that this side does not know what its disks differ in: they hold

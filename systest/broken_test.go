@@ -38,6 +38,8 @@ var breakages = map[string]breakage{
 	"mirror": {"internal/vm/move/protect.go", "m.options.Limit, connect)", "m.options.Limit, func(context.Context) error { return nil })"},
 	// A relay begins each life with empty spools.
 	"spool": {"internal/relay/relay.go", "if k, ok := parseKey(e.Name()); ok {", "if k, ok := parseKey(e.Name()); ok && r.o.FS.RemoveAll(filepath.Join(r.o.Dir, e.Name())) == nil {"},
+	// A node uses a stored checksum although the chunk has been written since.
+	"checksum": {"internal/disk/digest/memo.go", "err == nil && tag == e.tag", "err == nil && len(tag) > 0"},
 	// The old source goes on writing.
 	"fence": {"source/fenced.go", "m.disks.SetReadOnly(redoubt.ErrFenced)", "_ = redoubt.ErrFenced"},
 }

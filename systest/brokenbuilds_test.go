@@ -28,6 +28,10 @@ func TestBrokenWhole(t *testing.T) {
 	detection{test: "TestBytesOnTheWire", flags: "-test.failfast", failure: `bytes went over the wire, \d+ differ: more than`}.check(t, "whole")
 }
 
+func TestBrokenChecksum(t *testing.T) {
+	detection{test: "TestResyncUsesOnlyCurrentChecksums", failure: `disk \w+ at \S+: source \w+, secondary \w+`}.check(t, "checksum")
+}
+
 func TestBrokenFence(t *testing.T) {
 	detection{test: "TestSplitBrain", failure: `a client of the old source still writes|a write to disk \w+: <nil>, want EPERM`}.check(t, "fence")
 }

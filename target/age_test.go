@@ -87,6 +87,7 @@ func newAgeSite(b *testing.B, size uint64, rng *rand.Rand) ageSite {
 			o.FS, o.Keys, o.IndexBytes = fs, keys, int64(size/128)
 			o.RegionBytes, o.HeadBytes = ageRegion, ageRegion/16
 			o.Tick, o.IndexReclaim = time.Second, time.Second
+			o.sweepCheck = -1 // It follows the real clock, and would add its reads to those of a point.
 		}}, 3)
 	f := &feed{t: b, s: s, group: "shop", rng: rng, c: c, epoch: 1, disk: redoubt.Disk{ID: 1, Name: "root", Size: size}}
 	f.connect()

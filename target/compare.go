@@ -68,11 +68,8 @@ func (c comparisons) OpenImage(ctx context.Context, peer pki.Identity, a compare
 	if a.Urgent {
 		image.pace = nil
 	}
-	if a.Torn && c.catalog.Redundancy(g.ID).Lost > 0 {
-		return lossyImage{image}, nil
-	}
 	if a.Torn {
-		return image, nil
+		return c.storedImage(g.ID, image), nil
 	}
 	if a.Branch != "" {
 		if err := c.pinForHost(ctx, &g, a.Branch, at); err != nil {
@@ -83,7 +80,22 @@ func (c comparisons) OpenImage(ctx context.Context, peer pki.Identity, a compare
 	}
 	// The writer may read what its disks ought to hold now, and nothing of the past.
 	readable := at == g.Committed && g.Writer == catalog.SourceWriter(g.Source)
-	return pointImage{image, c.Digests(a.Group, v), readable, c.history, &g}, nil
+	return pointImage{summedImage{image, c.Digests(a.Group, v)}, readable, c.history, &g}, nil
+}
+
+// storedImage returns what a resynchronisation compares with. Lost data must differ from whatever the
+// host has, so the stored sums of a chunk do not count while a part of it is lost.
+func (c *comparer) storedImage(id redoubt.GroupID, image pacedImage) compare.Image {
+	if c.catalog.Redundancy(id).Lost == 0 {
+		return summedImage{image, c.Digests(id, image.View)}
+	}
+	return lossyImage{summedImage{image, c.memo(id, image.View, func(d redoubt.DiskID, e redoubt.Extent) error {
+		lost, err := image.LostIn(context.Background(), d, e)
+		if err == nil && len(lost) > 0 {
+			return redoubt.ErrCorrupt
+		}
+		return err
+	})}}
 }
 
 // comparedBy returns the group if peer is its source.
@@ -133,10 +145,18 @@ func (i pacedImage) Read(ctx context.Context, d redoubt.DiskID, p []byte, off ui
 	return i.ReadOnce(d, p, off)
 }
 
-// pointImage is a recovery point whose chunk sums are stored.
-type pointImage struct {
+// summedImage is an image whose sums are stored.
+type summedImage struct {
 	pacedImage
-	digests  compare.Digests
+	digests compare.Digests
+}
+
+// Digests returns the stored sums.
+func (i summedImage) Digests() compare.Digests { return i.digests }
+
+// pointImage is a recovery point.
+type pointImage struct {
+	summedImage
 	readable bool
 	history  *history.History
 	group    *catalog.Group
@@ -151,12 +171,9 @@ func (i pointImage) Identify(ctx context.Context) (compare.Fingerprint, error) {
 // Readable reports whether the source may read the data, to repair its disks.
 func (i pointImage) Readable() bool { return i.readable }
 
-// Digests returns the stored sums.
-func (i pointImage) Digests() compare.Digests { return i.digests }
-
 // lossyImage is what a resynchronisation compares with when segments are lost. Only its
 // hashes leave the node.
-type lossyImage struct{ pacedImage }
+type lossyImage struct{ summedImage }
 
 // Read returns random bytes for the ranges that are lost. They differ from whatever the source has, so
 // it sends those blocks again.

@@ -1,6 +1,7 @@
 package target
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"path/filepath"
@@ -15,19 +16,25 @@ import (
 	"github.com/redoubt-dr/redoubt/target/view"
 )
 
-// digestSweep is how often the stored sums of deleted groups are removed.
-const digestSweep = 10 * time.Minute
+// digestCleanup is how often the stored sums of deleted groups are removed.
+const digestCleanup = 10 * time.Minute
 
 // Digests returns the sums that this node has stored for the point that v shows.
 func (c *comparer) Digests(id redoubt.GroupID, v *view.View) compare.Digests {
+	return c.memo(id, v, func(redoubt.DiskID, redoubt.Extent) error { return nil })
+}
+
+// memo is Digests, but neither uses nor stores sums for a range for which check fails.
+func (c *comparer) memo(id redoubt.GroupID, v *view.View, check func(redoubt.DiskID, redoubt.Extent) error) digest.Memo {
 	return digest.Memo{
 		Dir: filepath.Join(c.digestDir, string(id)), Cipher: c.digestCipher(id),
 		Fingerprint: func(d redoubt.DiskID, e redoubt.Extent) (digest.Tag, error) {
 			sum, err := v.Fingerprint(d, e)
-			return digest.Tag(sum[:len(digest.Tag{})]), err
+			return digest.Tag(sum[:len(digest.Tag{})]), cmp.Or(err, check(d, e))
 		},
 		BlockFingerprints: func(d redoubt.DiskID, e redoubt.Extent) ([]uint64, error) {
-			return v.ShortFingerprints(d, e, compare.LeafSize)
+			sums, err := v.ShortFingerprints(d, e, compare.LeafSize)
+			return sums, cmp.Or(err, check(d, e))
 		},
 	}
 }

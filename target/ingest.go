@@ -52,6 +52,7 @@ type ingest struct {
 	hosts      *hostGuard
 	space      *spaceGuard
 	sharesLink func(host string) bool
+	written    func(id redoubt.GroupID, bytes uint64) // is told the size of each committed delta's data
 	maxPending int64
 
 	pending  *semaphore.Weighted // bytes of uncommitted deltas

@@ -75,7 +75,8 @@ type Options struct {
 
 	Tick time.Duration // of repair, contact exchange and probing of nodes that are down; default 500 ms
 
-	spareBytes int64 // see repair.Options.Spare
+	spareBytes int64         // see repair.Options.Spare
+	sweepCheck time.Duration // how often the node checks whether stored checksums need a sweep; default 1 min; below 0: never
 }
 
 func (o *Options) defaults() error {
@@ -110,7 +111,7 @@ func (o *Options) defaults() error {
 	if o.K == 0 {
 		o.K, o.M = 2, 1
 	}
-	o.RetainEvery = cmp.Or(o.RetainEvery, time.Minute)
+	o.RetainEvery, o.sweepCheck = cmp.Or(o.RetainEvery, time.Minute), cmp.Or(o.sweepCheck, time.Minute)
 	setDefault(&o.CacheBytes, 128<<20)
 	setDefault(&o.IndexBytes, 64<<20)
 	setDefault(&o.ListBytes, 16<<20)

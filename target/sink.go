@@ -220,7 +220,9 @@ func (s *sink) welcome(g *catalog.Group) ship.Welcome {
 	w.Cuts = s.catalog.OnlyCuts(g.ID, g.Epoch)
 	w.SharedLink = s.ingest.sharesLink(g.Source)
 	for _, n := range s.catalog.Nodes() {
-		w.Nodes = append(w.Nodes, string(n.ID))
+		if w.Nodes = append(w.Nodes, string(n.ID)); n.ID == g.Owner {
+			w.OwnerAddr = n.Addr
+		}
 	}
 	if g.Held() {
 		w.Hold = &ship.Hold{State: g.State.String(), By: st.By, Since: st.Since, Reason: st.Reason}

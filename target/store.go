@@ -53,6 +53,7 @@ type Store struct {
 	thin    *thin.Thinner
 	leases  *thin.Leases
 	locks   *lockGuard
+	sweeper *sumSweeper
 }
 
 // Open opens the node's store and starts to follow the catalog. The caller
@@ -119,6 +120,8 @@ func (s *Store) connectParts(o *Options) {
 	s.seeder = &seeder{localNode: n, ingest: s.ingest, resyncer: s.resyncer}
 	s.pointOpener = &pointOpener{localNode: n, views: s.views, leases: s.leases, peers: s.peers, tick: o.Tick, readCheck: s.ReadCheck}
 	s.comparer = &comparer{localNode: n, points: s.pointOpener, pace: pace.New(o.CompareBytes), keys: o.Keys, digestDir: filepath.Join(o.Dir, "digests")}
+	s.sweeper = newSumSweeper(s.comparer)
+	s.ingest.written = s.sweeper.outdate
 }
 
 // guardLocks sets up the checks that this node makes before it frees data of locked groups.
@@ -157,7 +160,10 @@ func (s *Store) start() {
 	t.Go(s.peers.Probe)
 	t.Go(func() { s.trialLoop(t.ctx) })
 	t.every(checkFilesEvery, func(context.Context) { s.log.CheckFiles() })
-	t.every(digestSweep, s.removeUnusedDigests)
+	t.every(digestCleanup, s.removeUnusedDigests)
+	if s.o.sweepCheck > 0 {
+		t.Go(func() { s.sweeper.loop(t.ctx, s.o.sweepCheck) })
+	}
 	t.every(s.o.Tick, s.finishUpgrade)
 	t.every(time.Hour, s.thin.RefreshSpaceLeft)
 }
@@ -226,7 +232,7 @@ func (s *Store) thinning() thin.Options {
 		Self: s.o.ID, Catalog: s.catalog, Cluster: s.node, History: s.history, Shards: s.shards, Index: s.idx, Peers: s.peers, Leases: s.leases,
 		Logger: s.o.Logger, Delta: s.repair.Delta, Put: s.ingest.writer.storePruned, Policy: s.o.Policy, Tick: s.o.Tick, Every: s.o.RetainEvery, Answer: 10 * s.o.PutTimeout, Uptime: s.o.Uptime,
 		Pace: s.repair.Pace(), Free: s.forHistory, Collect: s.garbage.Collect,
-		CanRecordLoss: func() bool { return s.node.AllSupport(catalog.CompactLost{}) }, MoveLoss: s.moveAcceptedLoss, Allotted: s.o.Allotted,
+		CanRecordLoss: func() bool { return s.node.AllSupport(catalog.CompactLost{}) }, MoveLoss: s.moveAcceptedLoss, Packed: s.sweeper.outdate, Allotted: s.o.Allotted,
 		Leader: func() redoubt.NodeID { leader, _ := s.node.Leader(); return leader.ID }}
 }
 

@@ -192,6 +192,7 @@ func (st *stream) committed(its []*item, err error) {
 	default:
 		for _, it := range its {
 			st.in.pending.Release(it.bytes)
+			st.in.written(st.group, uint64(it.d.RawLen()))
 			it.done(it.d.Position(), nil)
 			it.release()
 		}

@@ -208,7 +208,7 @@ var tiers = []*group{
 				TestReloadWithAnotherConfiguration TestReloadWithoutAProgram TestRemovingTheProductionNodeNeedsConsent
 				TestReopenedTestFailoverIsPinned TestRepairOfTheSource TestReplicaAheadOfWhatIsStored TestRestartKeepsTheOrder
 				TestRestartThroughTheDescriptorStore TestRestartUnderLoad TestRestoreFileRunbook
-				TestRestoredHostIsNotTakenForEqual TestResyncResumes TestResyncSurvivesKills TestReverseIsAwaitedAtAnotherNode
+				TestRestoredHostIsNotTakenForEqual TestResyncResumes TestResyncSurvivesKills TestResyncUsesOnlyCurrentChecksums TestReverseIsAwaitedAtAnotherNode
 				TestSecondSiteGoesDown TestSecondaryOfBeforeAFailback TestSiteInitPrintsTheRecoveryKeyOnce TestFirstCommandOutlastsTheDefaults
 				TestSettingsCommandsCanBeRepeated
 				TestSiteIsLostAfterAFailover TestSiteIsLostWhileWritesAreEntrusted TestSiteYear TestSocketActivation
@@ -647,7 +647,7 @@ var tiers = []*group{
 	{
 		tier: broken,
 		tests: map[string]string{
-			"systest": `TestBrokenEarly TestBrokenFence TestBrokenLock TestBrokenMirror TestBrokenOrphans TestBrokenReceipt
+			"systest": `TestBrokenChecksum TestBrokenEarly TestBrokenFence TestBrokenLock TestBrokenMirror TestBrokenOrphans TestBrokenReceipt
 				TestBrokenSpool TestBrokenStaleInChaos TestBrokenStaleInDatabases TestBrokenStop TestBrokenWhole`,
 		},
 	},

@@ -92,6 +92,9 @@ func (c *compactor) run(ctx context.Context, j job) (written uint64, done bool, 
 	if err != nil && len(cmd.Add) > 0 {
 		c.giveUp(ctx, next, len(cmd.Add))
 	}
+	if err == nil && len(j.packs) == 0 && c.th.o.Packed != nil {
+		c.th.o.Packed(c.g.ID, written)
+	}
 	return written, err == nil, err
 }
 

@@ -71,6 +71,8 @@ type Options struct {
 	CanRecordLoss func() bool
 	// MoveLoss is called before the lost writes of some segments or packs pass to the packs with these ordinals.
 	MoveLoss func(ctx context.Context, g *catalog.Group, from []catalog.Segment, to []uint64) error
+	// Packed, if set, is told how many bytes of a group have moved from segments into packs.
+	Packed func(id redoubt.GroupID, bytes uint64)
 
 	Packs       PackStore        // nil: nothing is compacted
 	Views       *view.Reader     // required with Packs
