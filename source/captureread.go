@@ -156,7 +156,7 @@ func (r *reading) compare(ctx context.Context, w *diskWork) error {
 			return err
 		}
 		if r.differ = differ; r.urgent {
-			differ.Rate, differ.Urgent = 0, true
+			differ.Rate, differ.Pacer, differ.Urgent = 0, nil, true
 		}
 	}
 	if err := r.differ.Open(); errors.Is(err, redoubt.ErrUnavailable) {

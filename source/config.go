@@ -80,6 +80,9 @@ type Config struct {
 	complaints *complaint.Causes // of all groups' senders; set by Open
 }
 
+// SpareRate is the CompareRate of groups that share what the host's disks and processors have to spare.
+const SpareRate = -1
+
 // GroupConfig describes a protection group.
 type GroupConfig struct {
 	Name        redoubt.GroupID
@@ -95,7 +98,7 @@ type GroupConfig struct {
 	Clients     []string      // names in certificates of pki.RoleClient that may use the disks over TCP; not empty: TLS is forced
 	ReadMemory  int64         // bytes of buffers for slow NBD reads; 0 is the default
 	ShipRate    int64         // bytes a second; 0 is unlimited
-	CompareRate int64         // bytes a second that comparisons read at most; 0 is unlimited
+	CompareRate int64         // bytes a second that comparisons read at most, or SpareRate; 0 is unlimited
 	VerifyEvery time.Duration // the period of background verification; 0: only when asked, or after a suspicion
 	Disks       []DiskConfig
 	Hooks       Hooks

@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -241,12 +242,24 @@ func (c *contact) keepAskError(err error) {
 // awaitAck returns when there may be an acknowledgement.
 func (c *contact) awaitAck(ctx context.Context) { c.acked.Wait(ctx, time.After(ackPoll)) }
 
-// dialCompare connects to a master target: any node can answer.
+// compareTargets returns the nodes in the order in which a comparison tries them. Any can answer, but
+// the group's owner keeps the stored checksums current. It comes first unless it may have failed.
+func (c *contact) compareTargets() []string {
+	targets := c.host.targets()
+	first := int(c.firstTarget.Load()) % max(1, len(targets))
+	targets = slices.Concat(targets[first:], targets[:first])
+	last := c.heard()
+	if current := c.stream().Connected || c.host.Now().Sub(last.at) < probeTimeout; !current || last.welcome == nil || last.welcome.OwnerAddr == "" {
+		return targets
+	}
+	owner := last.welcome.OwnerAddr
+	return slices.Insert(slices.DeleteFunc(targets, func(addr string) bool { return addr == owner }), 0, owner)
+}
+
+// dialCompare connects to a node to compare the disks.
 func (c *contact) dialCompare(ctx context.Context) (*compare.Client, error) {
 	var last error
-	targets, first := c.host.targets(), int(c.firstTarget.Load())
-	for i := range targets {
-		addr := targets[(first+i)%len(targets)]
+	for _, addr := range c.compareTargets() {
 		dctx, cancel := context.WithTimeout(ctx, probeTimeout)
 		conn, err := c.host.DialCompare(dctx, addr)
 		cancel()

@@ -37,5 +37,15 @@ func (c *copier) dialDiffer(ctx context.Context) (*compare.Differ, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &compare.Differ{Client: client, Group: c.cfg.Name, UUID: c.authority.uuid(), Disks: c.disks, Rate: c.settings().CompareRate}, nil
+	rate, pacer := c.compareLimits()
+	return &compare.Differ{Client: client, Group: c.cfg.Name, UUID: c.authority.uuid(), Disks: uncachedDisks{c.disks}, Rate: rate, Pacer: pacer, Stored: true}, nil
+}
+
+// compareLimits returns what limits a comparison's reads of the disks: the group's own rate, or else
+// what the host has to spare.
+func (c *core) compareLimits() (rate int64, pacer compare.Pacer) {
+	if rate = c.settings().CompareRate; rate == SpareRate {
+		return 0, c.host.verifying.spare
+	}
+	return rate, nil
 }

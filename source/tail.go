@@ -307,7 +307,9 @@ func (r *reverse) withPoint(ctx context.Context, at redoubt.Position, fn func(*c
 		return err
 	}
 	defer client.Close()
-	d := &compare.Differ{Client: client, Group: g.cfg.Name, UUID: g.authority.uuid(), Disks: g.disks, Rate: g.settings().CompareRate}
+	// No stored sums: a block that the point cannot supply must not be left out of the branch.
+	d := &compare.Differ{Client: client, Group: g.cfg.Name, UUID: g.authority.uuid(), Disks: g.disks}
+	d.Rate, d.Pacer = g.compareLimits()
 	if err := d.OpenAt(at); err != nil {
 		return err
 	}

@@ -293,7 +293,7 @@ func (v *verifier) leavesDoubt(part compare.Part) bool {
 func (v *verifier) compareOptions(p *pass, writes compare.Writes) compare.Options {
 	o := compare.Options{
 		Group: v.cfg.Name, UUID: v.authority.uuid(), Names: v.offeredDisks,
-		Disks: uncachedDisks{v.disks}, Writes: writes, Rate: v.settings().CompareRate, Now: v.host.Now,
+		Disks: uncachedDisks{v.disks}, Writes: writes, Now: v.host.Now,
 		Digests: v.digests.Since(p.Trusts.Number), Stored: !p.Kind.full(), Witness: v.digests, CatchUp: verifyCatchUp, HoleStride: v.holeStride(p),
 		// A replica keeps the disks and sizes that it got after the point of the failover.
 		Common: v.authority.Role().Mode == ModeReplica,
@@ -305,6 +305,7 @@ func (v *verifier) compareOptions(p *pass, writes compare.Writes) compare.Option
 			}
 		},
 	}
+	o.Rate, o.Pacer = v.compareLimits()
 	if p.Kind.requested() {
 		o.Settle = verifySettle
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
+	"github.com/redoubt-dr/redoubt/internal/base/throttle"
 	"github.com/redoubt-dr/redoubt/internal/disk/trust"
 	"github.com/redoubt-dr/redoubt/internal/disk/verifyschedule"
 )
@@ -27,10 +28,11 @@ const (
 type verifyLimits struct {
 	scheduled, quick, standing gate
 	pacer                      verifyschedule.Pacer
+	spare                      *throttle.Spare // for all comparisons without a rate, including resynchronisations
 }
 
 func newVerifyLimits() *verifyLimits {
-	return &verifyLimits{scheduled: make(gate, 1), quick: make(gate, 2), standing: make(gate, 1)}
+	return &verifyLimits{scheduled: make(gate, 1), quick: make(gate, 2), standing: make(gate, 1), spare: throttle.NewSpare(throttle.ReadUsage)}
 }
 
 // gate is a semaphore.

@@ -89,11 +89,10 @@ func checkSameCapture(was, next record) error {
 
 func (s Spec) isServer() bool { return s.Settings[config.KeyCaptureServer] == "true" }
 
-// setServerDefaults gives a server a small journal in memory. Its comparisons are fast, because there is
-// no new recovery point after a reboot until one has finished.
+// setServerDefaults gives a server a small journal in memory, and a short interval.
 func setServerDefaults(g *config.Group, c *config.Config) {
 	g.Journal.Dir, g.Journal.Max, g.Journal.Segment = filepath.Join(server.MemoryDir(c.RunDir), "journal"), 128*config.MiB, 8*config.MiB
-	g.Memory, g.Verify.Rate, g.Capture.Interval = 32*config.MiB, 256*config.MiB, config.Duration(5*time.Second)
+	g.Memory, g.Capture.Interval = 32*config.MiB, config.Duration(5*time.Second)
 }
 
 func (s Spec) hasDefinition() bool { return s.Settings[config.KeyCaptureVM] != "" || s.isServer() }

@@ -4,6 +4,7 @@
 package groups
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -21,7 +22,7 @@ func From(c *config.Source) (out []source.GroupConfig) {
 			Hooks:         source.Hooks{Mounts: g.Hooks.Mounts, Scripts: hook.Dir(g.Hooks.Scripts), Time: time.Duration(g.Hooks.Time), Hold: time.Duration(g.Hooks.Hold)},
 			BookmarkEvery: time.Duration(g.BookmarkEvery), Lease: time.Duration(g.Lease),
 		}
-		gc.CompareRate, gc.VerifyEvery = int64(g.Verify.Rate), time.Duration(g.Verify.Every)
+		gc.CompareRate, gc.VerifyEvery = cmp.Or(int64(g.Verify.Rate), source.SpareRate), time.Duration(g.Verify.Every)
 		gc.CaptureEvery, gc.CaptureHold, gc.Server = g.Capture.Every(), g.Capture.Hold.Std(), g.Capture.Server
 		gc.Link = linkOf(g.Link)
 		gc.Relay = source.RelayConfig{Safe: g.SafeAt == "relay", Copies: g.RelayCopies, Wait: g.RelayWait.Std()}

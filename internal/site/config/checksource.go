@@ -37,7 +37,9 @@ func (k *checker) settings(key string, g Group) {
 	k.redundancy(key+".redundancy", g.Redundancy)
 	k.size(key+".memory", g.Memory, 16*MiB, TiB)
 	k.nbd(key+".nbd", g.NBD)
-	k.size(key+".verify.rate", g.Verify.Rate, MiB, 16*GiB)
+	if g.Verify.Rate != 0 {
+		k.size(key+".verify.rate", g.Verify.Rate, MiB, 16*GiB)
+	}
 	k.oneOf(key+".safe_at", g.SafeAt, "secondary", "relay")
 	k.oneOf(key+".relay_copies", strconv.Itoa(g.RelayCopies), "1", "2")
 	k.duration(key+".relay_wait", g.RelayWait, Duration(time.Second), Duration(365*24*time.Hour))

@@ -112,7 +112,7 @@ type NBD struct {
 // secondary.
 type Verify struct {
 	Every Duration `yaml:"every"` // Interval of verification, 1m to 8760h. With 0s it runs only on request, after a crash, or after another program wrote to an image.
-	Rate  Size     `yaml:"rate"`  // Bytes per second that a verification or resynchronisation may read on the host, 1MiB to 16GiB.
+	Rate  Size     `yaml:"rate"`  // Bytes per second that a verification or resynchronisation may read on the host, 1MiB to 16GiB. By default, and with 0, the groups of a host share what its disks and processors have to spare.
 }
 
 // Disk is one protected disk.

@@ -33,7 +33,7 @@ func TestDefaults(t *testing.T) {
 		Source: &Source{Targets: []string{"t1:7700", "t2:7700"}, Groups: []Group{{
 			Name:       "db",
 			Journal:    Journal{Dir: "/var/lib/redoubt/groups/db/journal", Max: 4 * GiB, Segment: 64 * MiB, OnFull: "track", FullWait: Duration(30 * time.Second)},
-			Redundancy: Redundancy{2, 1}, Memory: 256 * MiB, NBD: NBD{ReadMemory: 256 * MiB}, Verify: Verify{Every: Duration(168 * time.Hour), Rate: 64 * MiB},
+			Redundancy: Redundancy{2, 1}, Memory: 256 * MiB, NBD: NBD{ReadMemory: 256 * MiB}, Verify: Verify{Every: Duration(168 * time.Hour)},
 			Disks: []Disk{{Name: "root", Path: "/srv/root.img"}, {Name: "007", Path: "/dev/sdb"}},
 			Hooks: Hooks{Time: Duration(30 * time.Second), Hold: Duration(time.Minute)},
 

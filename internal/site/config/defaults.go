@@ -33,7 +33,6 @@ func (g *Group) preset() {
 	g.Capture = Capture{Mode: CaptureContinuous, Interval: Duration(10 * time.Second), Hold: Duration(time.Second)}
 	g.Memory = 256 * MiB
 	g.NBD.ReadMemory = 256 * MiB
-	g.Verify.Rate = 64 * MiB
 	g.Verify.Every = Duration(7 * 24 * time.Hour)
 	g.Hooks = Hooks{Time: Duration(30 * time.Second), Hold: Duration(time.Minute)}
 }

@@ -147,6 +147,7 @@ func defaultTexts() map[string]string {
 		}
 	}
 	texts["target.scrub.rate"], texts["target.repair.rate"] = "automatic", "automatic"
+	texts["source.groups[].verify.rate"] = "automatic"
 	texts["console.oidc.issuer"] = "required" // Check reports an empty one as an invalid URL
 	walkKeys("", reflect.ValueOf(derived), note)
 	return texts
