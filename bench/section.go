@@ -31,6 +31,7 @@ var sections = []section{
 	{"pgbench", "PostgreSQL", measurePgbench},
 	{"copy", "First copy", measureFirstCopy},
 	{"link", "Over a long link", measureLink},
+	{"resync", "Resynchronisation", measureResync},
 	{"idle", "When idle", measureIdle},
 	{"groups", "With many groups", measureGroups},
 	{sectionUnreplicated, "With replication off", measureUnreplicated},
