@@ -7,7 +7,7 @@ import (
 )
 
 func TestFlagsSelectSectionsAndDefaults(t *testing.T) {
-	const standard = "replicated unhydrated first failover pgbench copy link idle groups"
+	const standard = "replicated unhydrated first failover pgbench copy link resync idle groups"
 	for args, want := range map[string]string{
 		"":                    standard + ": 3 x 2 s, 1 GiB, long 512 MiB",
 		"-quick -seconds 7":   standard + ": 3 x 7 s, 256 MiB, long 128 MiB",

@@ -15,7 +15,6 @@ import (
 	"github.com/redoubt-dr/redoubt/bench/coldcache"
 	"github.com/redoubt-dr/redoubt/bench/rig"
 	"github.com/redoubt-dr/redoubt/demo/site"
-	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/systest/lan"
 )
 
@@ -159,7 +158,7 @@ func (s *resyncSite) measureClients(ctx context.Context, r *results) error {
 				return err
 			}
 			_, g, err := s.Status(ctx, s.Targets[0])
-			if err == nil && g.GetState() != states.Resyncing {
+			if err == nil && g.GetState() != "Resyncing" {
 				rate.Invalid = "the resynchronisation ended first"
 			}
 			if err := errors.Join(err, s.awaitVerified(ctx), s.settle(ctx)); err != nil {
