@@ -14,7 +14,6 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/redoubt-dr/redoubt/bench/coldcache"
 	"github.com/redoubt-dr/redoubt/bench/rig"
 	"github.com/redoubt-dr/redoubt/demo/site"
 )
@@ -163,7 +162,7 @@ func (c *cephCluster) dropCaches(ctx context.Context) error {
 	if err := command(ctx, c.dir, "ceph", "--conf", c.config(), "tell", "osd.*", "cache", "drop"); err != nil {
 		return err
 	}
-	return errors.Join(c.settle(), coldcache.Drop(c.dir))
+	return errors.Join(c.settle(), evictAndWait(c.dir))
 }
 
 // settle waits for the work that the daemons have deferred, so that the next rival does not pay for it.

@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/redoubt-dr/redoubt/bench/coldcache"
 	"github.com/redoubt-dr/redoubt/bench/rig"
 	"github.com/redoubt-dr/redoubt/demo/site"
 )
@@ -120,7 +119,7 @@ func justFailedOver(o options, image string) rival {
 		if err != nil {
 			return nil, err
 		}
-		if err = errors.Join(coldcache.Drop(p.Dir), setCache(image, true)); err == nil {
+		if err = errors.Join(setCache(image, true), evictAndWait(p.Dir)); err == nil {
 			err = p.failOver(ctx, o)
 		}
 		if err != nil {

@@ -7,7 +7,9 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+	"time"
 
+	"github.com/redoubt-dr/redoubt/bench/coldcache"
 	"github.com/redoubt-dr/redoubt/bench/rig"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
@@ -81,4 +83,15 @@ func setCache(img string, cold bool) error {
 		return nil
 	}
 	return err
+}
+
+// evictAndWait evicts the files in dir from the page cache. A virtual machine may hand freed memory
+// back to its host two seconds later, which stalls its disk. So evictAndWait waits until that is
+// over, and then evicts what has been read meanwhile.
+func evictAndWait(dir string) error {
+	if err := coldcache.Drop(dir); err != nil {
+		return err
+	}
+	time.Sleep(3 * time.Second)
+	return coldcache.Drop(dir)
 }
