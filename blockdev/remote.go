@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/stack"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
@@ -119,6 +120,7 @@ func (c *conn) readRemotely(req request) {
 	}
 	c.wg.Go(func() {
 		defer r.outstanding.Release(1)
+		stack.Grow()
 		c.answerRemote(req)
 	})
 }

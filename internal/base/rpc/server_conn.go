@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/slab"
+	"github.com/redoubt-dr/redoubt/internal/base/stack"
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
@@ -69,6 +70,7 @@ func (sc *serverConn) start(req request) error {
 	sc.cancels[req.id] = cancel
 	sc.mu.Unlock()
 	sc.s.wg.Go(func() {
+		stack.Grow()
 		sc.run(ctx, req)
 		cancel()
 	})
