@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/slab"
 	"github.com/redoubt-dr/redoubt/internal/base/throttle"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
@@ -77,7 +78,7 @@ type hydrateOptions struct {
 	rate int64 // bytes a second
 	// automatic: nobody has asked for the copy, so it gives way to clients and to other uses of the space.
 	automatic bool
-	// keepReads: what is read from the base is stored at once, whatever the rate.
+	// keepReads: what is read from the base is stored too, whatever the rate.
 	keepReads  bool
 	journalMax uint64        // bytes
 	slots      chan struct{} // an automatic copy has an element in it while it reads and pauses
@@ -121,6 +122,7 @@ type hydrator struct {
 	wg  sync.WaitGroup
 
 	syncFailed atomic.Bool // no more blocks can be recorded, so reads are not kept
+	pending    pendingReads
 
 	// These belong to run.
 	limit    throttle.Limiter
@@ -143,6 +145,7 @@ type hydrator struct {
 // because the base may be unreadable.
 func newHydrator(overlays []*Overlay, o hydrateOptions, log *slog.Logger) *hydrator {
 	h := &hydrator{hydrateOptions: o, overlays: overlays, log: log, queued: map[region]bool{}, synced: time.Now()}
+	h.pending.first = bell.New()
 	h.ctx, h.end = context.WithCancel(context.Background())
 	for i, overlay := range overlays {
 		overlay.hydrator, overlay.number = h, i
@@ -151,7 +154,10 @@ func newHydrator(overlays []*Overlay, o hydrateOptions, log *slog.Logger) *hydra
 	return h
 }
 
-func (h *hydrator) start() { h.wg.Go(h.run) }
+func (h *hydrator) start() {
+	h.wg.Go(h.run)
+	h.wg.Go(h.keepPending)
+}
 
 func (h *hydrator) stop() {
 	h.end()
@@ -171,8 +177,8 @@ func (h *hydrator) status() Hydration {
 
 // noteRead is called with what was read from the base of a disk.
 func (h *hydrator) noteRead(disk int, p []byte, off, version uint64) {
-	if h.keepReads && !h.syncFailed.Load() && h.hasSpare(uint64(len(p))) {
-		h.overlays[disk].keep(p, off, version)
+	if r := (clientRead{disk, p, off, version}); h.keepReads && !h.pending.add(r) {
+		h.keep(r)
 	}
 	read := blocksOf(off, uint64(len(p)))
 	h.mu.Lock()

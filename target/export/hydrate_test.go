@@ -334,6 +334,7 @@ func TestHydrationBeginsWhereClientsRead(t *testing.T) {
 	if err := r.o.ReadAt(make([]byte, 2*overlayBlock), at+512); err != nil {
 		t.Fatal(err)
 	}
+	r.h.keep(r.h.pending.take()...)
 	if got := r.o.runsAt(copied); len(got) != 1 || got[0] != blocksOf(at+overlayBlock, overlayBlock) {
 		t.Fatalf("the read left %v, want its one whole block", got)
 	}
