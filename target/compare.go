@@ -86,16 +86,19 @@ func (c comparisons) OpenImage(ctx context.Context, peer pki.Identity, a compare
 // storedImage returns what a resynchronisation compares with. Lost data must differ from whatever the
 // host has, so the stored sums of a chunk do not count while a part of it is lost.
 func (c *comparer) storedImage(id redoubt.GroupID, image pacedImage) compare.Image {
-	if c.catalog.Redundancy(id).Lost == 0 {
-		return summedImage{image, c.Digests(id, image.View)}
+	lostIn := func(ctx context.Context, d redoubt.DiskID, e redoubt.Extent) ([]redoubt.Extent, error) {
+		if c.catalog.Redundancy(id).Lost == 0 { // This can change during a comparison.
+			return nil, nil
+		}
+		return image.LostIn(ctx, d, e)
 	}
 	return lossyImage{summedImage{image, c.memo(id, image.View, func(d redoubt.DiskID, e redoubt.Extent) error {
-		lost, err := image.LostIn(context.Background(), d, e)
+		lost, err := lostIn(context.Background(), d, e)
 		if err == nil && len(lost) > 0 {
 			return redoubt.ErrCorrupt
 		}
 		return err
-	})}}
+	})}, lostIn}
 }
 
 // comparedBy returns the group if peer is its source.
@@ -171,15 +174,17 @@ func (i pointImage) Identify(ctx context.Context) (compare.Fingerprint, error) {
 // Readable reports whether the source may read the data, to repair its disks.
 func (i pointImage) Readable() bool { return i.readable }
 
-// lossyImage is what a resynchronisation compares with when segments are lost. Only its
-// hashes leave the node.
-type lossyImage struct{ summedImage }
+// lossyImage is what a resynchronisation compares with. Only its hashes leave the node.
+type lossyImage struct {
+	summedImage
+	lostIn func(context.Context, redoubt.DiskID, redoubt.Extent) ([]redoubt.Extent, error)
+}
 
 // Read returns random bytes for the ranges that are lost. They differ from whatever the source has, so
 // it sends those blocks again.
 func (i lossyImage) Read(ctx context.Context, d redoubt.DiskID, p []byte, off uint64) error {
 	all := redoubt.Extent{Off: off, Len: uint64(len(p))}
-	lost, err := i.LostIn(ctx, d, all)
+	lost, err := i.lostIn(ctx, d, all)
 	if err != nil {
 		return err
 	}

@@ -17,18 +17,21 @@ import (
 //
 // Hashing each delta as it arrives would slow replication down, and hash rewritten blocks again and
 // again. A sweep instead waits until a part of the data has changed, so its lookups cost in proportion
-// to the writes. This file only decides when to hash. digest.Memo decides which checksums may be used.
+// to the writes, apart from one sweep a day and one at each start. This file only decides when to hash. digest.Memo decides which checksums may be used.
 
 const (
 	// A sweep is due when 1/sweepPart of the data has changed, and after sweepAge in any case.
 	sweepPart = 100
 	sweepAge  = 24 * time.Hour
-	// burstChecks is at how many checks in a row a sweep is postponed for a burst of writes.
+	// A burst of writes postpones a sweep by at most burstChecks checks.
 	burstChecks = 10
 	// sweepStep is how many chunks of data one step covers. A step keeps its position from being pruned.
 	sweepStep = 256
 	// sweepRest is how many times as long as a step took the node rests after it.
 	sweepRest = 3
+	// A sweep skips chunks that it cannot read. After sweepFailures steps in a row, it ends and is repeated after sweepRetry.
+	sweepFailures = 16
+	sweepRetry    = time.Hour
 )
 
 // sumSweeper runs the sweeps of the groups that this node owns. They take turns, one step each.
@@ -48,8 +51,9 @@ type sweepState struct {
 	outdated  uint64    // bytes that have changed since it began
 	postponed int
 
-	running bool
-	next    compare.Place
+	running  bool
+	next     compare.Place
+	failures int // in a row
 }
 
 func newSumSweeper(c *comparer) *sumSweeper {
@@ -101,11 +105,11 @@ func (s *sumSweeper) check(now time.Time) {
 // check takes the bytes that have changed since the last check, and starts a sweep if one is due.
 func (st *sweepState) check(now time.Time, changed uint64) {
 	st.outdated += changed
-	much := max(1, st.data/sweepPart)
-	if due := st.outdated >= much || now.Sub(st.began) >= sweepAge; st.running || !due {
+	limit := max(1, st.data/sweepPart)
+	if due := st.outdated >= limit || now.Sub(st.began) >= sweepAge; st.running || !due {
 		return
 	}
-	if changed >= much && st.postponed < burstChecks {
+	if changed >= limit && st.postponed < burstChecks {
 		st.postponed++
 		return
 	}
@@ -119,10 +123,13 @@ func (s *sumSweeper) stepAll(ctx context.Context) (more bool) {
 			continue
 		}
 		began := time.Now()
-		if err := s.step(ctx, id, st); err != nil && ctx.Err() == nil {
-			// Health and the scrub report the cause. The next sweep comes within an hour, and tries these blocks again.
-			st.began = time.Now().Add(time.Hour - sweepAge)
-			s.comparer.logger.Debug("cannot update the stored checksums", "group", id, "err", err)
+		if err := s.step(ctx, id, st); err == nil {
+			st.failures = 0
+		} else if st.failures++; st.failures == sweepFailures || !st.running {
+			st.running, st.began = false, time.Now().Add(sweepRetry-sweepAge)
+			if ctx.Err() == nil { // Health reports the cause.
+				s.comparer.logger.Info("cannot update the stored checksums; will retry", "group", id, "err", err)
+			}
 		}
 		if uptime.Sleep(ctx, sweepRest*time.Since(began)) != nil {
 			return false

@@ -180,12 +180,18 @@ func TestStoredChecksumsHideNoDifference(t *testing.T) {
 	f.burst(8, time.Second)
 	f.sweep()
 	f.s.whole(f.group)
+	open, err := f.owner.store.Comparisons().OpenImage(t.Context(), pki.Identity{Role: pki.RoleSource, Name: "web1"}, compare.Ask{Group: f.group, UUID: "u1", Torn: true})
+	noErr(t, err)
+	defer open.Close()
 	f.dropShards(1, f.owner.node.Catalog().SegmentCount(f.group, 1)-1, 0, 1, 2)
 	var lost []int
 	for i, ok := range f.readableOf([]redoubt.LSN{redoubt.LSN(len(f.all))})[redoubt.LSN(len(f.all))] {
 		if !ok {
 			lost = append(lost, i)
 		}
+	}
+	if _, used := (countedImage{Image: open}).Digests().Sum(f.disk, 0); used {
+		t.Error("a comparison that began before the loss uses the chunk's checksum")
 	}
 	for range 2 { // What stands for the lost data must not be stored either.
 		got, _ := f.resync(f.content())
