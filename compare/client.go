@@ -14,18 +14,18 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
-// Client sends requests to one server. It is for one goroutine, except that calls of Differ may overlap.
+// Client sends requests to one server. It is for one goroutine, but a Differ overlaps its requests on it.
 type Client struct {
 	conn *wire.Conn
 	end  context.CancelFunc
 	stop func() bool
 	wg   sync.WaitGroup
 
-	direct *direct // in place of all the above, for a store in this process
+	direct *direct // replaces the connection, for a store in this process
 
 	sending  chan struct{} // held while a request takes its place in the order, and is sent
 	received chan struct{} // closed when the last request so far has its response; nil if there was none
-	failed   error         // why no more responses arrive; for the request whose response is next
+	failed   error         // why no more responses arrive; only the request that receives next uses it
 
 	revision  int    // of the server's protocol, known after Open
 	hashBytes uint64 // of answers so far

@@ -57,7 +57,7 @@ func (f *Differ) Smaller(d redoubt.Disk) bool {
 	return slices.ContainsFunc(f.there, func(k redoubt.Disk) bool { return k.ID == d.ID && k.Size < d.Size })
 }
 
-// window is neighbouring chunks that one request compares.
+// window is a range of chunks that one request compares.
 type window struct {
 	first  uint64
 	chunks []*localChunk
@@ -77,7 +77,7 @@ type localChunk struct {
 func (w *window) end() uint64 { return w.first + uint64(len(w.chunks)) }
 
 // Each calls fn for each window of the disk from the offset from on, in order, with the merged blocks
-// of it that differ, and the offset at which it ends. A window takes about a second at most, so that
+// of it that differ, and the offset at which it ends. A window is read in about a second at most, so that
 // what was found is sent, and seen, meanwhile.
 //
 // Later windows are read and compared while earlier ones wait for the server or for fn. The disks are

@@ -42,7 +42,7 @@ type scanner struct {
 	nextData func(d redoubt.DiskID, from uint64) (redoubt.Extent, bool, error)
 	read     func(ctx context.Context, d redoubt.DiskID, p []byte, off uint64) error
 	parallel int        // how many reads may run at once
-	lastData DiskExtent // is not looked up again, because a file system searches up to its end each time
+	lastData DiskExtent // the last result of nextData, kept because a file system searches up to its end each time
 
 	digests    Digests // may be nil
 	useStored  bool    // take sums from digests where it has them

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -90,7 +91,9 @@ func (s *Server) serve(c net.Conn, peer pki.Identity) {
 	defer p.end()
 	defer p.close()
 	err := p.run()
-	if err == nil || errors.Is(err, io.EOF) || s.ctx.Err() != nil {
+	// A Differ that stops early closes the connection while it has requests under way.
+	clientClosed := errors.Is(err, io.EOF) || errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)
+	if err == nil || clientClosed || s.ctx.Err() != nil {
 		return
 	}
 	s.log.Warn("a disk comparison failed", "peer", peer.String(), "group", p.group, "err", err, "hint", redoubt.Hint(err))

@@ -10,7 +10,7 @@ type StoredStep struct {
 }
 
 // StoreSums hashes the blocks for which the image's Digests have no sums, in at most maxChunks chunks of
-// data from a place on. The result is valid with an error too, and then leads past the chunk that failed.
+// data from a place on. The result is valid with an error too, and then skips a chunk, so that repeated calls end.
 func StoreSums(ctx context.Context, im Image, from Place, maxChunks uint64) (StoredStep, error) {
 	s := scanImage(im, true)
 	for _, d := range im.Disks() {

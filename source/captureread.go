@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -147,8 +148,7 @@ func (r *reading) scanOn(ctx context.Context, w *diskWork) error {
 	return nil
 }
 
-// compare compares a disk with the newest content at the secondary site, until it has found
-// enough to be sent or the cut is to end.
+// compare compares a disk with the newest content at the secondary site, until the cut is to end.
 func (r *reading) compare(ctx context.Context, w *diskWork) error {
 	if r.differ == nil {
 		differ, err := r.copy.dialDiffer(ctx)
@@ -173,10 +173,29 @@ func (r *reading) compare(ctx context.Context, w *diskWork) error {
 		return nil
 	}
 	w.compared = true
-	return w.Compare(ctx, r.differ, func() bool {
-		r.noteScan()
-		return w.Pending() >= diskcopy.ScanStep || isClosed(r.cut.Yield())
+	// A slow node must not keep the cut open, but each cut finishes one window.
+	comparing, stop := context.WithCancel(ctx)
+	defer stop()
+	stopAtYield := sync.OnceFunc(func() {
+		go func() {
+			select {
+			case <-r.cut.Yield():
+				stop()
+			case <-comparing.Done():
+			}
+		}()
 	})
+	err := w.Compare(comparing, r.differ, func() bool {
+		stopAtYield()
+		r.noteScan()
+		// Journaling here keeps what the Differ has read ahead. After an error, the caller tries again and reports it.
+		stuck := w.Pending() >= diskcopy.ScanStep && r.journalPending(ctx, w) != nil
+		return stuck || isClosed(r.cut.Yield()) || !r.mayScan(w)
+	})
+	if errors.Is(err, context.Canceled) && comparing.Err() != nil {
+		return ctx.Err()
+	}
+	return err
 }
 
 // journalPending journals the pending blocks of a disk.
