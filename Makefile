@@ -211,7 +211,7 @@ demo-relay: build ## demonstrate a relay, with outages of the relay and of the s
 ##@ Benchmarks
 
 .PHONY: bench
-bench: build ## compare speed with Ceph's while replicating and after a failover, and measure idle cost, into bench/results (root, 20 minutes)
+bench: build ## compare speed with Ceph's while replicating and after a failover, and measure idle cost, into bench/results (root, 35 minutes)
 	@bash scripts/deps.sh --system nbd-server=nbd-server rsync=rsync ceph-mon=ceph-mon ceph-osd=ceph-osd /usr/lib/x86_64-linux-gnu/qemu/block-rbd.so=qemu-block-extra || echo "bench: continuing without the missing tools"
 	$(GO) run ./bench $(BENCH)
 
