@@ -157,7 +157,7 @@ relaybytes: deps ## measure network traffic with and without a relay, for 20 Deb
 	$(call JUDGE,-timeout 60m -run '^TestRelayBytes',-relay.full)
 
 .PHONY: databases
-databases: deps ## check PostgreSQL and SQLite at ROUNDS=40 recovery points and after failovers: SEED=n; BROKEN=stale|stop (root)
+databases: deps ## check PostgreSQL and SQLite at ROUNDS=40 recovery points and after failovers: SEED=n; BROKEN=stale (root)
 	$(call JUDGE,-timeout 60m -run '^TestDatabases$$',-judge.rounds=$(or $(ROUNDS),40))
 
 .PHONY: chaos

@@ -45,10 +45,7 @@ func TestBrokenStaleInChaos(t *testing.T) {
 }
 
 func TestBrokenStop(t *testing.T) {
-	// The secondary refuses the failover if a write after the stop reaches it in time, or if that
-	// write has changed the blocks that it compares.
-	const refused = `failover planned .*\n.*(after the host had stopped writes|differs between the host and recovery point)`
-	detection{test: "TestDatabases", failure: refused + `|a database did not notice that its disk takes no writes`}.check(t, "stop")
+	detection{test: "TestPlannedFailoverCalledOff", failure: `a write to disk \w+: <nil>, want EPERM`}.check(t, "stop")
 }
 
 func TestBrokenEarly(t *testing.T) {

@@ -117,6 +117,7 @@ func TestPlannedFailoverCalledOff(t *testing.T) {
 		}
 		return nil
 	})
+	b.takeNoWrites(b.sourceGroup())
 	b.site.Source.Kill() // and it is durable
 	b.must(b.site.Source.Start())
 	b.wait(b.site.Source, "the source to be stopped still", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
