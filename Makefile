@@ -4,7 +4,6 @@ GO ?= go
 PREFIX ?= /usr/local
 BIN ?= bin
 LDFLAGS := -s -w
-FUZZTIME ?= 10s
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # RUN=REGEXP narrows a test target to the tests whose "PACKAGE TEST" matches. The runner
 # reads it from the environment, so that make and the shell leave the expression alone.
@@ -84,17 +83,16 @@ test-proxmox: ## run tests on this Proxmox VE node, with VM IDs from 990000; see
 	@$(TESTRUN) proxmox
 
 .PHONY: test-all
-test-all: deps ## before a release, run every test at full size, with race detection, deliberate bugs and fuzzing (root)
-	@$(TESTRUN) all
-	@[ -n "$$TESTRUN_MATCH" ] || { $(MAKE) crashtest SECONDS=20 && $(MAKE) crashtest SECONDS=20 BROKEN=1 && $(MAKE) fuzz; }
+test-all: deps ## run every test at full size, with race detection, deliberate bugs and fuzzing; continues an unfinished run (root, hours)
+	@$(TESTRUN) $(if $(filter command line,$(origin RESULTS)),,-results bin/test-all-results) all
 
 .PHONY: race
 race: ## run the concurrent packages, a failover and a failback under the race detector
 	@$(TESTRUN) race
 
 .PHONY: fuzz
-fuzz: ## run each fuzz target for FUZZTIME (default 10s)
-	bash scripts/fuzz.sh $(FUZZTIME)
+fuzz: ## run each fuzz target for FUZZTIME (default 20s) on one core
+	@$(TESTRUN) $(if $(FUZZTIME),-fuzztime $(FUZZTIME)) fuzz
 
 .PHONY: cover
 cover: deps ## print each package's coverage by its own tests, and by all tests and their daemons: TIERS="unit system" (root)

@@ -24,7 +24,7 @@ func (r *runner) build(ctx context.Context, jobs []job) error {
 func (r *runner) buildVariant(ctx context.Context, jobs []job, race bool) error {
 	var pkgs []string
 	for _, j := range jobs {
-		if j.race == race && !slices.Contains(pkgs, j.pkg) {
+		if j.race == race && !j.fuzz && !slices.Contains(pkgs, j.pkg) {
 			pkgs = append(pkgs, j.pkg)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -22,6 +23,19 @@ func (c change) selects(t *test) bool {
 	case t.group.tier == system && t.group.code == nil:
 		return true
 	}
+	return c.concerns(t)
+}
+
+// touches reports whether "all" repeats a test that has passed: if the change concerns it, or the
+// code of its package. CI runs the small sizes of the remaining unit and system tests.
+func (c change) touches(t *test) bool {
+	return c.concerns(t) || t.pkg != systemTests && slices.ContainsFunc(c, func(file string) bool {
+		return path.Dir(file) == t.pkg && path.Ext(file) == ".go" && !isPackageTest(file)
+	})
+}
+
+// concerns reports whether a test's own file has changed, or code that the table lists for it.
+func (c change) concerns(t *test) bool {
 	return slices.ContainsFunc(c, func(file string) bool {
 		if file == t.file || file == "go.mod" && t.group.code != nil { // It names the compiler and every library.
 			return true

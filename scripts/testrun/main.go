@@ -1,7 +1,7 @@
 // Command testrun runs the tests of one or more tiers, and is what "make test" and its
 // siblings call.
 //
-//	go run ./scripts/testrun [flags] unit|system|platform|broken|long|proxmox|race|changed|all...
+//	go run ./scripts/testrun [flags] unit|system|platform|broken|long|proxmox|race|fuzz|changed|all...
 //
 // It compiles each test binary and the two programs once, and then runs every
 // top-level test in a process of its own, as many at a time as keep the cores
@@ -44,6 +44,7 @@ type options struct {
 	full    bool
 	cover   bool
 	results string // the file of a record, or ""
+	fuzz    time.Duration
 	passed  bool
 	strict  bool // a test that skips because something is missing fails
 }
@@ -61,9 +62,10 @@ func main() {
 	flag.BoolVar(&o.full, "full", false, "run the unit and system tests at their large sizes, as \"all\" does")
 	flag.BoolVar(&o.cover, "cover", false, "print how much of each package the tests and their daemons ran")
 	flag.StringVar(&o.results, "results", "", "append the results to this `file`, and leave out the tests that have passed there")
+	flag.DurationVar(&o.fuzz, "fuzztime", 20*time.Second, "how long each fuzz target runs, on one core")
 	flag.BoolVar(&o.passed, "passed", false, "print the content of "+passedFile+" if all tests have passed in -results, and run none")
 	flag.Usage = func() {
-		log.Print("usage: testrun [flags] unit|system|platform|broken|long|proxmox|race|changed|all...")
+		log.Print("usage: testrun [flags] unit|system|platform|broken|long|proxmox|race|fuzz|changed|all...")
 		flag.PrintDefaults()
 	}
 	flag.Parse()
@@ -79,9 +81,6 @@ func main() {
 }
 
 func run(o options, targets []string) error {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
-	defer stop()
-	start := time.Now()
 	tests, err := findTests(".")
 	if err != nil {
 		return err
@@ -92,21 +91,20 @@ func run(o options, targets []string) error {
 	if tests, err = splitTests(".", tests); err != nil {
 		return err
 	}
-	seed, target := fixedSeed, strings.Join(targets, " ")
-	if slices.Contains(targets, "all") {
-		seed, o.full = strconv.FormatInt(start.UnixNano(), 10), true
-	}
+	all, target := slices.Contains(targets, "all"), strings.Join(targets, " ")
+	o.full = o.full || all
+	tests = slices.DeleteFunc(tests, func(t *test) bool { return !o.match.MatchString(t.id()) })
 	jobs, err := selectJobs(tests, targets, o.full)
 	if err != nil {
 		return err
 	}
-	jobs = slices.DeleteFunc(jobs, func(j job) bool { return !o.match.MatchString(j.id()) })
 	if len(jobs) == 0 {
 		return fmt.Errorf("no test of %s matches %q; \"go run ./scripts/testrun -list all\" shows each test's tier", target, o.match)
 	}
 	var rec *record
+	pending := jobs
 	if o.results != "" {
-		if rec, err = openRecord(o.results); err != nil {
+		if rec, err = openRecord(o.results, all); err != nil {
 			return err
 		}
 		if o.passed {
@@ -114,27 +112,62 @@ func run(o options, targets []string) error {
 			fmt.Print(text)
 			return err
 		}
-		selected := len(jobs)
-		if jobs = rec.pending(jobs); len(jobs) < selected {
-			fmt.Printf("%s: %d of %d tests have already passed\n", target, selected-len(jobs), selected)
+		if pending = rec.pending(jobs); len(pending) < len(jobs) {
+			fmt.Printf("%s: %d of %d tests have already passed\n", target, len(jobs)-len(pending), len(jobs))
 		}
 	}
-	if o.list || len(jobs) == 0 {
-		for _, j := range jobs {
+	if o.list {
+		for _, j := range pending {
 			fmt.Println(j.group.tier, j)
 		}
 		return nil
 	}
+	if len(pending) > 0 {
+		err = runJobs(o, target, pending, rec)
+	}
+	if rec == nil || !all {
+		return err
+	}
+	printTable(os.Stdout, rec, jobs, tests)
+	if err == nil && o.match.String() == "" {
+		return os.Rename(o.results, o.results+".complete") // so that the next run is a new one
+	}
+	return err
+}
 
-	// One seed for the run, so that one line repeats it.
-	seed = cmp.Or(os.Getenv("REDOUBT_SEED"), seed)
+// chooseSeed returns one seed for all tests, so that one line repeats the run. A continued run of
+// "all" keeps its seed, so that a test that has failed meets the same choices again.
+func chooseSeed(target string, rec *record) (string, error) {
+	seed := os.Getenv("REDOUBT_SEED")
+	if !slices.Contains(strings.Fields(target), "all") {
+		return cmp.Or(seed, fixedSeed), nil
+	}
+	if rec != nil && rec.seed != "" {
+		return cmp.Or(seed, rec.seed), nil
+	}
+	seed = cmp.Or(seed, strconv.FormatInt(time.Now().UnixNano(), 10))
+	if rec == nil {
+		return seed, nil
+	}
+	return seed, rec.write("seed", seed)
+}
+
+// runJobs builds and runs the jobs, and adds their results to rec unless it is nil.
+func runJobs(o options, target string, jobs []job, rec *record) error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	start := time.Now()
+	seed, err := chooseSeed(target, rec)
+	if err != nil {
+		return err
+	}
 	fmt.Printf("%s: %d tests, selection %08x, REDOUBT_SEED=%s\n", target, len(jobs), crc32.ChecksumIEEE(fmt.Append(nil, jobs)), seed)
 	r, err := newRunner(ctx, seed, o.strict)
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(r.tempDir)
-	r.cover = o.cover
+	r.cover, r.fuzzTime = o.cover, o.fuzz
 	if err := r.build(ctx, jobs); err != nil {
 		return err
 	}
@@ -152,15 +185,17 @@ func run(o options, targets []string) error {
 	})
 	if rec != nil {
 		recordErr = cmp.Or(recordErr, rec.finish(report.results))
-		report.list("Unsteady or fixed", rec.repeated(jobs))
+		if !rec.all { // Its table lists them.
+			report.list("Unsteady or fixed", rec.repeated(jobs))
+		}
 	}
+	times.save(report.results)
 	if ctx.Err() != nil {
 		return errors.New("interrupted")
 	}
 	if recordErr != nil {
 		return recordErr
 	}
-	times.save(report.results)
 	if o.cover {
 		if err := r.printCoverage(ctx, os.Stdout); err != nil {
 			return err

@@ -12,11 +12,16 @@ import (
 )
 
 // record holds the results of earlier runs, so that a run can continue where they failed or were
-// stopped. Its file has a line for each result, oldest first: "pass" or "fail", a commit, and the job.
+// stopped. Its file has a line for each result, oldest first: "pass", "skip" or "fail", a commit, and
+// the job. A skip's reason follows after a tab. The record of "all" begins with "seed", a commit, and the seed.
 type record struct {
 	file     string
+	all      bool              // of the target "all", which repeats less than CI does
 	commit   string            // what the working tree holds, or uncommitted
-	passedAt map[string]string // by job, if its last result is a pass
+	seed     string            // of "all"
+	began    string            // the commit at which the seed was drawn
+	passedAt map[string]string // by job, if its last result is a pass or a skip
+	skipped  map[string]string // by job, the reason if its last result is a skip
 	failedAt map[string]string // by job, its last failure
 	changes  map[string]change // by commit, what has changed since
 }
@@ -25,8 +30,8 @@ type record struct {
 const uncommitted = "uncommitted"
 
 // openRecord reads the results in a file, which need not exist.
-func openRecord(file string) (*record, error) {
-	r := &record{file: file, passedAt: map[string]string{}, failedAt: map[string]string{}, changes: map[string]change{}}
+func openRecord(file string, all bool) (*record, error) {
+	r := &record{file: file, all: all, passedAt: map[string]string{}, skipped: map[string]string{}, failedAt: map[string]string{}, changes: map[string]change{}}
 	text, err := os.ReadFile(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -35,7 +40,7 @@ func openRecord(file string) (*record, error) {
 		line, complete := strings.CutSuffix(line, "\n")
 		fields := strings.SplitN(line, " ", 3)
 		if !complete || len(fields) != 3 {
-			return nil, fmt.Errorf("%s has the damaged line %q; delete the file to start again", file, line)
+			return nil, fmt.Errorf("%s has the damaged line %q; delete that line to continue", file, line)
 		}
 		r.apply(fields[0], fields[1], fields[2])
 	}
@@ -43,10 +48,17 @@ func openRecord(file string) (*record, error) {
 	return r, errors.Join(err, os.MkdirAll(filepath.Dir(file), 0o755))
 }
 
-func (r *record) apply(verdict, commit, job string) {
-	if verdict == "pass" {
+func (r *record) apply(verdict, commit, subject string) {
+	job, reason, _ := strings.Cut(subject, "\t")
+	delete(r.skipped, job)
+	switch verdict {
+	case "seed":
+		r.seed, r.began = subject, commit
+	case "pass":
 		r.passedAt[job] = commit
-	} else {
+	case "skip":
+		r.passedAt[job], r.skipped[job] = commit, reason
+	default:
 		r.failedAt[job] = commit
 		delete(r.passedAt, job)
 	}
@@ -63,23 +75,30 @@ func checkedOut() (string, error) {
 
 // add appends a result to the file.
 func (r *record) add(res result) error {
-	verdict := "pass"
-	if res.failure != "" {
-		verdict = "fail"
+	switch {
+	case res.failure != "":
+		return r.write("fail", res.String())
+	case res.skipped:
+		return r.write("skip", res.String()+"\t"+strings.TrimPrefix(res.skips[0].reason, notApplicable))
 	}
-	r.apply(verdict, r.commit, res.String())
+	return r.write("pass", res.String())
+}
+
+func (r *record) write(verdict, subject string) error {
+	r.apply(verdict, r.commit, subject)
 	f, err := os.OpenFile(r.file, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintln(f, verdict, r.commit, res.job)
+	_, err = fmt.Fprintln(f, verdict, r.commit, subject)
 	return errors.Join(err, f.Close())
 }
 
 // finish adds the results of a run again, for no commit, if the working tree has changed during the run.
+// The results of "all" took hours, so they stay unless the change touches them.
 func (r *record) finish(results []result) error {
 	now, err := checkedOut()
-	if now == r.commit {
+	if now == r.commit || r.all {
 		return err
 	}
 	r.commit = uncommitted
@@ -96,7 +115,7 @@ func (r *record) pending(jobs []job) []job {
 
 func (r *record) stillPasses(j job) bool {
 	commit := r.passedAt[j.String()]
-	if !fullHash.MatchString(commit) || r.commit == uncommitted {
+	if !fullHash.MatchString(commit) || r.commit == uncommitted && !r.all {
 		return false
 	}
 	c, known := r.changes[commit]
@@ -108,7 +127,10 @@ func (r *record) stillPasses(j job) bool {
 		c = slices.DeleteFunc(c, func(file string) bool { return file == passedFile })
 		r.changes[commit] = c
 	}
-	if j.race {
+	switch {
+	case r.all:
+		return !c.touches(j.test)
+	case j.race:
 		return !c.selectsUnderRace(j.test)
 	}
 	return len(c) == 0 || j.group.tier != unit && !c.selects(j.test)

@@ -41,16 +41,22 @@ func newCIRepository(t *testing.T) *ciRepository {
 	for _, test := range []string{"a TestUnit", "a TestSystem", "b TestPlatform", "c TestOther", "d TestUnselected"} {
 		pkg, name, _ := strings.Cut(test, " ")
 		files[pkg+"/"+name+"_test.go"] = fmt.Sprintf(`package x
-import ("os"; "testing")
+import ("os"; "syscall"; "testing"; "time")
 func %s(t *testing.T) {
 	log, _ := os.OpenFile(%q, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
 	log.WriteString(t.Name() + " ")
 	if _, err := os.Stat(%q + "/" + t.Name()); err == nil { t.Fail() }
+	if os.Getenv("STOP") == t.Name() { syscall.Kill(os.Getppid(), syscall.SIGINT); time.Sleep(time.Hour) }
 	if os.Getenv("EDIT") != "" { os.WriteFile("edited", nil, 0o644) }
 }`, name, r.log, r.faults)
 	}
 	enterModule(t, files)
 	t.Setenv("BASE", "")
+	// Without the times of earlier runs, the tests start in the order of their files.
+	buildCache, err := exec.Command("go", "env", "GOCACHE").Output()
+	r.must(err)
+	t.Setenv("GOCACHE", strings.TrimSpace(string(buildCache)))
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 	r.git("init")
 	r.commit(releasesFile, "0.1.0 "+r.commit("first", "")+"\n")
 	return r
@@ -80,18 +86,25 @@ func (r *ciRepository) commit(file, text string) string {
 // run runs .ci/run while one test fails, or none, and checks which tests ran.
 func (r *ciRepository) run(args, failing, wantRan string) {
 	r.Helper()
+	r.runCommand("bash .ci/run "+args, failing, wantRan)
+}
+
+// runCommand is like run for any command, and returns its output.
+func (r *ciRepository) runCommand(command, failing, wantRan string) string {
+	r.Helper()
 	fault := filepath.Join(r.faults, failing)
 	if failing != "" {
 		r.must(os.WriteFile(fault, nil, 0o644))
 		defer os.Remove(fault)
 	}
 	r.must(os.WriteFile(r.log, nil, 0o644))
-	out, err := exec.Command("bash", strings.Fields(".ci/run "+args)...).CombinedOutput()
+	out, err := exec.Command("sh", "-c", command).CombinedOutput()
 	log, _ := os.ReadFile(r.log)
 	ran := strings.Join(slices.Sorted(strings.FieldsSeq(string(log))), " ")
 	if (err == nil) != (failing == "") || ran != wantRan {
-		r.Fatalf(".ci/run %s ran %q and returned %v; want %q, with the failure of %q:\n%s", args, ran, err, wantRan, failing, out)
+		r.Fatalf("%s ran %q and returned %v; want %q, with the failure of %q:\n%s", command, ran, err, wantRan, failing, out)
 	}
+	return string(out)
 }
 
 func (r *ciRepository) wantNothingRecorded() {
@@ -154,4 +167,49 @@ func TestCIRecordsOnlyWhatHasPassed(t *testing.T) {
 	r.commit(passedFile, string(text))
 	r.run("", "TestSystem", "TestSystem TestUnit")
 	r.run("", "", "TestSystem TestUnit") // Without --continue, earlier passes do not count.
+}
+
+func TestAllContinuesAndEndsWithATable(t *testing.T) {
+	r := newCIRepository(t)
+	t.Setenv("REDOUBT_SEED", "")
+	r.commit("a/more_test.go", `package x
+import ("os"; "testing")
+func TestOfAnotherProcessor(t *testing.T) { t.Skip("not applicable: no VAES") }
+func FuzzInput(f *testing.F) {
+	f.Add(0)
+	f.Fuzz(func(t *testing.T, n int) { if n != 0 && os.Getenv("BAD_INPUT") != "" { t.Fail() } })
+}`)
+	const all = "go run ./scripts/testrun -results bin/test-all-results -jobs 1 -fuzztime 1s all"
+	want := func(out string, texts ...string) {
+		t.Helper()
+		for _, text := range texts {
+			if !strings.Contains(strings.Join(strings.Fields(out), " "), text) {
+				t.Fatalf("the output lacks %q:\n%s", text, out)
+			}
+		}
+	}
+	seed := func(out string) string { return strings.Fields(out[strings.LastIndex(out, "REDOUBT_SEED="):])[0] }
+
+	first := r.runCommand("STOP=TestOther "+all, "TestPlatform", "TestOther TestPlatform TestSystem TestUnit")
+	want(first, "interrupted", "unit 2 0 1 0 system 1 0 0 0 platform 0 1 0 2 fuzz 0 0 0 1 total 3 1 1 3", "Still failing: b TestPlatform", "To continue")
+
+	// Only generated inputs make the fuzz target fail. The file of that input does not void other results.
+	out := r.runCommand("BAD_INPUT=1 "+all, "TestPlatform", "TestOther TestPlatform TestUnselected")
+	want(out, "Failing input written", "platform 2 1 0 0 fuzz 0 1 0 0")
+
+	// A fix repeats the tests that list its code, and a test whose own file has changed.
+	r.git("rm", "a/TestUnit_test.go")
+	r.commit("b/code", "fixed")
+	r.commit("d/TestUnselected_test.go", r.git("show", "HEAD:d/TestUnselected_test.go")+"\n// changed\n")
+	out = r.runCommand(all, "", "TestOther TestPlatform TestUnselected")
+	want(out, "total 6 0 1 0", "a TestOfAnotherProcessor: no VAES", "after failing at", seed(first))
+
+	// After a complete run, a new one begins. One that RUN has narrowed is not complete.
+	if out = r.runCommand("make test-all RUN=TestSystem", "", "TestSystem"); seed(out) == seed(first) {
+		t.Errorf("a new run has the former %s", seed(out))
+	}
+	r.runCommand("make test-all RUN='TestSystem|TestOther'", "", "TestOther")
+
+	r.commit("c/code.go", "package x\n")
+	r.runCommand("make test-all RUN='TestSystem|TestOther'", "", "TestOther")
 }

@@ -31,6 +31,7 @@ func (r *result) judge(output string, exit error, strict bool) {
 	r.skips = parseSkips(output)
 	r.skipped = strings.Contains(output, "--- SKIP: "+r.name+" (")
 	switch {
+	case r.fuzz && fuzzTimeEnded.MatchString(output):
 	case exit != nil:
 		r.failure = exit.Error()
 	case !r.skipped && !strings.Contains(output, "--- PASS: "+r.name+" ("):
@@ -52,6 +53,9 @@ var (
 	messageLine = regexp.MustCompile(`^ +\S+\.go:\d+: (.*)`)
 	testFrame   = regexp.MustCompile(`\w+_test\.go:\d+`)
 	skipLine    = regexp.MustCompile(`^ *--- SKIP: (\S+) \(`)
+
+	// The go command sometimes reports the end of -fuzztime as a failure. A real one names an input.
+	fuzzTimeEnded = regexp.MustCompile(`(?m)^--- FAIL: \S+ \(.*\)\n +context deadline exceeded$`)
 )
 
 // parseSkips returns the skipped tests of verbose output, each with the last message that

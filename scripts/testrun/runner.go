@@ -29,6 +29,7 @@ type runner struct {
 	module    string
 	binaries  map[binary]string
 	seed      string
+	fuzzTime  time.Duration
 	strict    bool
 	cover     bool // build with -cover, and collect the counters
 	ownMounts bool
@@ -59,11 +60,31 @@ func newRunner(ctx context.Context, seed string, strict bool) (*runner, error) {
 
 // run runs one test, and leaves its output in a file below r.dir.
 func (r *runner) run(ctx context.Context, j job) result {
-	res := result{job: j, logFile: filepath.Join(r.dir, variant(j.race), "logs", j.pkg, j.name+".log")}
+	folder := variant(j.race)
+	if j.fuzz {
+		folder = "fuzz"
+	}
+	res := result{job: j, logFile: filepath.Join(r.dir, folder, "logs", j.pkg, j.name+".log")}
 	err := r.execute(ctx, &res)
 	output, readErr := os.ReadFile(res.logFile)
 	res.judge(string(output), errors.Join(err, readErr), r.strict)
 	return res
+}
+
+// command returns the command of a job, to be run in the folder of its package.
+func (r *runner) command(ctx context.Context, j job) *exec.Cmd {
+	name := "^" + strings.ReplaceAll(regexp.QuoteMeta(j.name), "/", "$/^") + "$"
+	if j.fuzz {
+		// Only the go command instruments a package for fuzzing. One worker leaves the other cores
+		// to other jobs, and minimising an input that is merely new must not take the whole time.
+		return exec.CommandContext(ctx, "go", "test", "-trimpath", "-vet=off", "-v", "-run=^$", "-fuzz="+name,
+			"-fuzztime="+r.fuzzTime.String(), "-fuzzminimizetime=1s", "-parallel=1")
+	}
+	args := []string{
+		"-test.run=" + name, "-test.v", "-test.paniconexit0",
+		"-test.timeout=" + cmp.Or(j.group.timeout, testTimeout).String(), fmt.Sprint("-test.short=", j.short),
+	}
+	return exec.CommandContext(ctx, r.binaries[binary{j.pkg, j.race}], append(args, j.group.args...)...)
 }
 
 func (r *runner) execute(ctx context.Context, res *result) (err error) {
@@ -76,11 +97,7 @@ func (r *runner) execute(ctx context.Context, res *result) (err error) {
 		return err
 	}
 	defer logFile.Close()
-	args := []string{
-		"-test.run=^" + strings.ReplaceAll(regexp.QuoteMeta(res.name), "/", "$/^") + "$", "-test.v", "-test.paniconexit0",
-		"-test.timeout=" + cmp.Or(res.group.timeout, testTimeout).String(), fmt.Sprint("-test.short=", res.short),
-	}
-	cmd := exec.CommandContext(ctx, r.binaries[binary{res.pkg, res.race}], append(args, res.group.args...)...)
+	cmd := r.command(ctx, res.job)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = res.pkg, logFile, logFile
 	cmd.Env = append(slices.DeleteFunc(cmd.Environ(), systemdVariable.MatchString), "REDOUBT_SEED="+r.seed, "REDOUBT_TEST_PROGRAMS="+r.programs(res.race),
 		"GORACE=atexit_sleep_ms=50 "+os.Getenv("GORACE"))

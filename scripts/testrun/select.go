@@ -14,6 +14,7 @@ import (
 type job struct {
 	*test
 	race  bool // under the race detector
+	fuzz  bool // with generated inputs
 	short bool // with -short, at its small size
 }
 
@@ -26,10 +27,21 @@ func (j job) String() string { return j.id() + j.suffix() }
 func (j job) label() string { return j.pkg + j.suffix() }
 
 func (j job) suffix() string {
-	if j.race {
-		return " (race)"
+	if j.race || j.fuzz {
+		return " (" + j.kind() + ")"
 	}
 	return ""
+}
+
+// kind is the target that runs the job: its tier, "race" or "fuzz".
+func (j job) kind() string {
+	switch {
+	case j.race:
+		return "race"
+	case j.fuzz:
+		return "fuzz"
+	}
+	return string(j.group.tier)
 }
 
 // assignTiers gives each test its group. A package test that the table does not name
@@ -91,9 +103,10 @@ func splitTests(root string, tests []*test) ([]*test, error) {
 // their small sizes. The other tiers have only one size, and some skip with -short.
 func selectJobs(tests []*test, targets []string, full bool) ([]job, error) {
 	var jobs []job
-	add := func(race bool, wanted func(*test) bool) {
+	plain, race, fuzz := job{}, job{race: true}, job{fuzz: true}
+	add := func(j job, wanted func(*test) bool) {
 		for _, t := range tests {
-			j := job{test: t, race: race, short: race || !full && t.hasSmallSize()}
+			j.test, j.short = t, j.race || !full && t.hasSmallSize()
 			if wanted(t) && !slices.Contains(jobs, j) {
 				jobs = append(jobs, j)
 			}
@@ -102,19 +115,22 @@ func selectJobs(tests []*test, targets []string, full bool) ([]job, error) {
 	for _, target := range targets {
 		switch target {
 		case "unit", "system", "platform", "broken", "long", "proxmox":
-			add(false, func(t *test) bool { return t.group.tier == tier(target) })
+			add(plain, func(t *test) bool { return t.group.tier == tier(target) })
 		case "race":
-			add(true, func(t *test) bool { return runsUnderRace(t) && !slices.Contains(raceSlow, t.name) })
+			add(race, func(t *test) bool { return runsUnderRace(t) && !slices.Contains(raceSlow, t.name) })
+		case "fuzz":
+			add(fuzz, isFuzzTarget)
 		case "all":
-			add(false, func(t *test) bool { return t.group.tier != proxmox })
-			add(true, runsUnderRace)
+			add(plain, func(t *test) bool { return t.group.tier != proxmox })
+			add(race, runsUnderRace)
+			add(fuzz, isFuzzTarget)
 		case "changed":
 			c, err := currentChange(".")
 			if err != nil {
 				return nil, err
 			}
-			add(false, c.selects)
-			add(true, c.selectsUnderRace)
+			add(plain, c.selects)
+			add(race, c.selectsUnderRace)
 		default:
 			return nil, fmt.Errorf("unknown target %q", target)
 		}
@@ -123,6 +139,8 @@ func selectJobs(tests []*test, targets []string, full bool) ([]job, error) {
 }
 
 func (t *test) hasSmallSize() bool { return t.group.tier == unit || t.group.tier == system }
+
+func isFuzzTarget(t *test) bool { return strings.HasPrefix(t.name, "Fuzz") }
 
 func runsUnderRace(t *test) bool {
 	if t.pkg == systemTests {

@@ -131,10 +131,10 @@ var tiers = []*group{
 			"target/export":                `TestReleaseFreesSpaceOnBtrfs TestOverlayContinuesAfterAFullFileSystem`,
 		},
 	},
-	// The script that runs CI, in a small repository.
+	// The script that runs CI, and make test-all, in a small repository.
 	{
 		tier:  system,
-		tests: map[string]string{"scripts/testrun": `TestCIRecordsOnlyWhatHasPassed`},
+		tests: map[string]string{"scripts/testrun": `TestAllContinuesAndEndsWithATable TestCIRecordsOnlyWhatHasPassed`},
 		code:  []string{".ci/run", "Makefile", "scripts/testrun/"},
 	},
 	// The simulator's earlier findings.
@@ -669,6 +669,11 @@ var tiers = []*group{
 				TestCaptureFollowsTheChanges TestCaptureFollowsTheChangesWithBackports TestCaptureThawsWithoutTheDaemon TestCaptureUnderAppArmor TestCaptureMovesOnlyChangesOnEachStorage TestCaptureSurvivesAnInterruptedShutdown`,
 		},
 		timeout: 60 * time.Minute,
+	},
+	// The crash test as users run it.
+	{
+		tier:  long,
+		tests: map[string]string{"systest": `TestCrashtestCommand`},
 	},
 	// A guest through a drain, and the loss of its node and its runner.
 	{

@@ -41,6 +41,9 @@ func (t times) longestFirst(jobs []job) {
 		if d, ok := t[j.String()]; ok {
 			return d
 		}
+		if j.group.tier == long {
+			return time.Hour
+		}
 		if j.pkg == systemTests {
 			return time.Minute
 		}

@@ -1,0 +1,22 @@
+package systest
+
+import (
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/redoubt-dr/redoubt/internal/base/seeded"
+)
+
+// The command exits with 0 only if no write was lost, or if it has detected every deliberate bug.
+func TestCrashtestCommand(t *testing.T) {
+	seed := fmt.Sprint(seeded.Seed(t))
+	for _, broken := range []string{"", "all"} {
+		out, err := exec.CommandContext(t.Context(), filepath.Join(binDir, "redoubt"), "debug", "crashtest",
+			"--seconds", "20", "--dir", t.TempDir(), "--seed", seed, "--broken="+broken).CombinedOutput()
+		if err != nil {
+			t.Errorf("--broken=%s: %v\n%s", broken, err, out)
+		}
+	}
+}
