@@ -166,7 +166,7 @@ func runJobs(o options, target string, jobs []job, rec *record) error {
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(r.tempDir)
+	defer r.close()
 	r.cover, r.fuzzTime = o.cover, o.fuzz
 	if err := r.build(ctx, jobs); err != nil {
 		return err
@@ -177,7 +177,7 @@ func runJobs(o options, target string, jobs []job, rec *record) error {
 	times.longestFirst(jobs)
 	report := newReport(os.Stdout, jobs)
 	var recordErr error
-	schedule(ctx, jobs, o.maxJobs, func(j job) result { return r.run(ctx, j) }, func(res result) {
+	schedule(ctx, jobs, o.maxJobs, new(cpuMeter).idleShare, func(j job) result { return r.run(ctx, j) }, func(res result) {
 		report.add(res)
 		if rec != nil {
 			recordErr = cmp.Or(recordErr, rec.add(res))

@@ -46,7 +46,7 @@ func %s(t *testing.T) {
 	log, _ := os.OpenFile(%q, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
 	log.WriteString(t.Name() + " ")
 	if _, err := os.Stat(%q + "/" + t.Name()); err == nil { t.Fail() }
-	if os.Getenv("STOP") == t.Name() { syscall.Kill(os.Getppid(), syscall.SIGINT); time.Sleep(time.Hour) }
+	if os.Getenv("STOP") == t.Name() { t.TempDir(); syscall.Kill(os.Getppid(), syscall.SIGINT); time.Sleep(time.Hour) }
 	if os.Getenv("EDIT") != "" { os.WriteFile("edited", nil, 0o644) }
 }`, name, r.log, r.faults)
 	}
@@ -190,8 +190,12 @@ func FuzzInput(f *testing.F) {
 	}
 	seed := func(out string) string { return strings.Fields(out[strings.LastIndex(out, "REDOUBT_SEED="):])[0] }
 
-	first := r.runCommand("STOP=TestOther "+all, "TestPlatform", "TestOther TestPlatform TestSystem TestUnit")
+	tmp := t.TempDir()
+	first := r.runCommand("STOP=TestOther TMPDIR="+tmp+" "+all, "TestPlatform", "TestOther TestPlatform TestSystem TestUnit")
 	want(first, "interrupted", "unit 2 0 1 0 system 1 0 0 0 platform 0 1 0 2 fuzz 0 0 0 1 total 3 1 1 3", "Still failing: b TestPlatform", "To continue")
+	if left, _ := os.ReadDir(tmp); len(left) > 0 {
+		t.Errorf("the stopped run left %v", left)
+	}
 
 	// Only generated inputs make the fuzz target fail. The file of that input does not void other results.
 	out := r.runCommand("BAD_INPUT=1 "+all, "TestPlatform", "TestOther TestPlatform TestUnselected")

@@ -26,6 +26,7 @@ var systemdVariable = regexp.MustCompile(`^(NOTIFY_SOCKET|INVOCATION_ID|JOURNAL_
 type runner struct {
 	dir       string // absolute; test binaries and logs, kept between runs
 	tempDir   string // the programs, and what tests build for each other in this run
+	scratch   string // the tests' TMPDIR, because a test that is stopped cannot remove its files
 	module    string
 	binaries  map[binary]string
 	seed      string
@@ -40,7 +41,7 @@ type binary struct {
 	race bool
 }
 
-// newRunner prepares a run in the current folder. The caller removes tempDir afterwards.
+// newRunner prepares a run in the current folder. The caller calls close afterwards.
 func newRunner(ctx context.Context, seed string, strict bool) (*runner, error) {
 	dir, err := filepath.Abs(workDir)
 	if err != nil {
@@ -54,8 +55,19 @@ func newRunner(ctx context.Context, seed string, strict bool) (*runner, error) {
 	probe := exec.CommandContext(ctx, "go", "version")
 	probe.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
 	r.ownMounts = probe.Run() == nil
-	r.tempDir, err = os.MkdirTemp("", "redoubt-bin")
-	return r, err
+	if r.tempDir, err = os.MkdirTemp("", "redoubt-bin"); err != nil {
+		return nil, err
+	}
+	// The name is short, because sockets lie below it. Tests run programs as other users.
+	if r.scratch, err = os.MkdirTemp("", ""); err != nil {
+		return nil, err
+	}
+	return r, os.Chmod(r.scratch, 0o777|os.ModeSticky)
+}
+
+func (r *runner) close() {
+	_ = os.RemoveAll(r.tempDir)
+	_ = os.RemoveAll(r.scratch)
 }
 
 // run runs one test, and leaves its output in a file below r.dir.
@@ -100,7 +112,7 @@ func (r *runner) execute(ctx context.Context, res *result) (err error) {
 	cmd := r.command(ctx, res.job)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = res.pkg, logFile, logFile
 	cmd.Env = append(slices.DeleteFunc(cmd.Environ(), systemdVariable.MatchString), "REDOUBT_SEED="+r.seed, "REDOUBT_TEST_PROGRAMS="+r.programs(res.race),
-		"GORACE=atexit_sleep_ms=50 "+os.Getenv("GORACE"))
+		"TMPDIR="+r.scratch, "GORACE=atexit_sleep_ms=50 "+os.Getenv("GORACE"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if r.ownMounts {
 		// A test that makes a mount namespace copies all mounts that it sees, and would keep

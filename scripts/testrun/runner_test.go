@@ -4,8 +4,12 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -45,7 +49,7 @@ func prepare(t *testing.T, table []*group, cover bool) (*runner, []job) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { os.RemoveAll(r.tempDir) })
+	t.Cleanup(r.close)
 	r.cover = cover
 	if err := r.build(t.Context(), jobs); err != nil {
 		t.Fatal(err)
@@ -106,7 +110,7 @@ func TestRunOfARealModule(t *testing.T) {
 		r.strict = strict
 		var out strings.Builder
 		report := newReport(&out, jobs)
-		schedule(t.Context(), jobs, 4, func(j job) result { return r.run(t.Context(), j) }, report.add)
+		schedule(t.Context(), jobs, 4, new(cpuMeter).idleShare, func(j job) result { return r.run(t.Context(), j) }, report.add)
 		if report.finish(time.Second) {
 			t.Error("a run with failures counts as passed")
 		}
@@ -187,6 +191,33 @@ func TestSite(t *testing.T) {
 	if want := "4 25.0 % 75.0 % lib"; !strings.Contains(strings.Join(strings.Fields(out.String()), " "), want) {
 		t.Errorf("want the row %q in:\n%s", want, &out)
 	}
+}
+
+// Long tests that wait leave the cores idle, so the scheduler starts further jobs, but no further long ones.
+func TestLongTestsGetACoreEach(t *testing.T) {
+	cores := runtime.GOMAXPROCS(0)
+	longJob, unitJob := job{test: &test{group: &group{tier: long}}}, job{test: &test{group: &group{tier: unit}}}
+	jobs := append(slices.Repeat([]job{longJob}, cores+1), unitJob)
+	synctest.Test(t, func(t *testing.T) {
+		unitRan := make(chan struct{})
+		var startedLong atomic.Int32
+		run := func(j job) result {
+			if j == unitJob {
+				if n := startedLong.Load(); int(n) != cores {
+					t.Errorf("%d long tests have started on %d cores", n, cores)
+				}
+				close(unitRan)
+			} else {
+				startedLong.Add(1)
+				<-unitRan
+			}
+			return result{job: j}
+		}
+		schedule(t.Context(), jobs, 4*cores, func() float64 { return 1 }, run, func(result) {})
+		if n := startedLong.Load(); int(n) != cores+1 {
+			t.Errorf("%d of %d long tests ran", n, cores+1)
+		}
+	})
 }
 
 func TestHiddenTestIsAnError(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"time"
 )
 
@@ -14,29 +15,42 @@ import (
 // Some tests mostly wait and others use a whole core, so no fixed number suits all.
 // The limit starts at one test for each core, grows while the cores have idle time,
 // and shrinks while they have none, which keeps timeouts in the product from firing.
-func schedule(ctx context.Context, jobs []job, maxJobs int, run func(job) result, report func(result)) {
+//
+// The long tier never has more than one test for each core. Its tests wait together while
+// the first installs a guest's system, and then each needs a core for many minutes.
+func schedule(ctx context.Context, jobs []job, maxJobs int, idleShare func() float64, run func(job) result, report func(result)) {
 	minJobs := min(maxJobs, runtime.GOMAXPROCS(0))
-	limit, running := minJobs, 0
+	limit, running, runningLong := minJobs, 0, 0
+	jobs = slices.Clone(jobs)
+	mayStart := func(j job) bool { return j.group.tier != long || runningLong < minJobs }
 	done := make(chan result)
 	tick := time.NewTicker(500 * time.Millisecond)
 	defer tick.Stop()
-	var cores cpuMeter
 	for {
-		for ; len(jobs) > 0 && running < limit && ctx.Err() == nil; jobs = jobs[1:] {
-			running++
-			go func(j job) { done <- run(j) }(jobs[0])
+		for running < limit && ctx.Err() == nil {
+			i := slices.IndexFunc(jobs, mayStart)
+			if i < 0 {
+				break
+			}
+			if running++; jobs[i].group.tier == long {
+				runningLong++
+			}
+			go func(j job) { done <- run(j) }(jobs[i])
+			jobs = slices.Delete(jobs, i, i+1)
 		}
 		if running == 0 {
 			return
 		}
 		select {
 		case r := <-done:
-			running--
+			if running--; r.group.tier == long {
+				runningLong--
+			}
 			if ctx.Err() == nil {
 				report(r)
 			}
 		case <-tick.C:
-			switch idle := cores.idleShare(); {
+			switch idle := idleShare(); {
 			case idle > 0.2:
 				limit = min(maxJobs, running+1)
 			case idle < 0.05:
