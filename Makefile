@@ -284,7 +284,7 @@ package: ## build .deb and .rpm packages in dist/, with checksums and SBOMs: ARC
 	bash scripts/package.sh $(ARCH)
 
 .PHONY: release
-release: ## build the packages, archives, checksums and SBOMs of the last commit in dist/: ARCH="amd64 arm64"
+release: ## build the packages, archives, checksums and SBOMs of the last commit in dist/: ARCH="amd64 arm64"; SIGNING_KEY=KEY adds apt and dnf repositories
 	bash scripts/release.sh $(ARCH)
 
 .PHONY: uninstall

@@ -17,6 +17,7 @@ declare -A package=(
 declare -A platform=(
 	[qemu-system-x86_64]=qemu-system-x86 [chromium]=chromium [npm]=npm
 	[mmdebstrap]=mmdebstrap [systemd-nspawn]=systemd-container [rpm]=rpm [ansible-lint]=ansible-lint
+	[gpg]=gpg [gpg-agent]=gpg-agent [apt-ftparchive]=apt-utils [createrepo_c]=createrepo-c
 	[libvirtd]=libvirt-daemon-system [virsh]=libvirt-clients [dnsmasq]=dnsmasq-base [/usr/share/OVMF/OVMF_CODE_4M.fd]=ovmf
 	[virt-install]=virtinst [swtpm_setup]=swtpm-tools [xorrisofs]=xorriso [mcopy]=mtools [gcc]=gcc [socat]=socat [cryptsetup]=cryptsetup-bin
 	[guestfish]=libguestfs-tools [/usr/lib/x86_64-linux-gnu/guestfs/supermin.d/packages-xfs]=libguestfs-xfs

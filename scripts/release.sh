@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Builds the files of a release from HEAD, into OUT (default dist): scripts/release.sh [ARCH...].
-# If TAG is set, it must name the commit's version. CONTRIBUTING.md has the steps of a release.
+# If TAG is set, it must name the commit's version. SIGNING_KEY and EARLIER are for scripts/repository.sh.
+# CONTRIBUTING.md has the steps of a release.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 out=$(realpath -m "${OUT:-dist}")
@@ -8,6 +9,11 @@ refuse() {
 	echo "release: $1" >&2
 	exit 1
 }
+
+read -r -a earlier <<<"${EARLIER:-}"
+if [ -n "${SIGNING_KEY:-}${EARLIER:-}" ]; then
+	bash scripts/repository.sh # A wrong key fails before the build.
+fi
 
 # A clone keeps uncommitted changes out of the release.
 git diff --quiet HEAD || echo "release: uncommitted changes are left out" >&2
@@ -28,3 +34,10 @@ notes=$(awk -v section="$section" '/^## / { inside = $2 == section; next } insid
 
 VERSION='' ARCHIVES=1 OUT=$out bash scripts/package.sh "$@"
 echo "$notes" >"$out/NOTES.md"
+cd "$OLDPWD"
+if [ -n "${SIGNING_KEY:-}" ]; then
+	bash "$clone/scripts/repository.sh" "$out" "${earlier[@]}"
+else
+	rm -rf "$out"/{repository,SHA256SUMS.asc} # of another build
+	echo "release: without SIGNING_KEY, nothing is signed, and there are no apt and dnf repositories" >&2
+fi

@@ -26,6 +26,13 @@ func newFleet(t *testing.T, hosts ...string) fleet {
 
 // bootFleet boots the named machines, which must include t1, or skips the test.
 func bootFleet(t *testing.T, names ...string) fleet {
+	f := bootMachines(t, names...)
+	f["t1"].build("1.0.1", "new")
+	return f
+}
+
+// bootMachines is like bootFleet, but leaves out the packages.
+func bootMachines(t *testing.T, names ...string) fleet {
 	if err := lan.Can(); err != nil {
 		t.Skip(err)
 	}
@@ -48,7 +55,6 @@ func bootFleet(t *testing.T, names ...string) fleet {
 		m.write("/etc/hostname", name+"\n")
 	}
 	t1 := f["t1"]
-	t1.build("1.0.1", "new")
 	f.atOnce(func(m packaged) error { return m.Boot(m.ctx) })
 	key := t1.do("ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519 && cat /root/.ssh/id_ed25519.pub")
 	hostKeys := ""

@@ -631,6 +631,13 @@ var tiers = []*group{
 		code:    []string{"scripts/release.sh", "scripts/package.sh", "internal/base/version/"},
 		timeout: 30 * time.Minute,
 	},
+	// Installing the last release from a signed repository, and upgrading it.
+	{
+		tier:    platform,
+		tests:   map[string]string{"systest": `TestRepositoryWithApt TestRepositoryWithDnf`},
+		code:    []string{"scripts/release.sh", "scripts/repository.sh", "scripts/package.sh", "packaging/package/", "docs/start/install.md"},
+		timeout: 30 * time.Minute,
+	},
 	// The console in Chromium. These tests take turns, hence the timeout.
 	{
 		tier: platform,

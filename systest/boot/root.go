@@ -17,8 +17,9 @@ import (
 var ErrNoSystem = errors.New("no system can be booted here")
 
 // packages are what a node of the secondary site has, beside systemd, what a push
-// installation meets, what a host with physical disks has, and the usual ways to set up a network.
-const packages = "systemd,systemd-sysv,dbus,iproute2,mount,e2fsprogs,libnbd-bin,fuse3,qemu-system-x86,openssh-server,sudo,rpm,udev,lvm2,ifupdown,network-manager"
+// installation meets, what a host with physical disks has, the usual ways to set up a network, and
+// what installs from a repository.
+const packages = "systemd,systemd-sysv,dbus,iproute2,mount,e2fsprogs,libnbd-bin,fuse3,qemu-system-x86,openssh-server,sudo,rpm,udev,lvm2,ifupdown,network-manager,curl,dnf"
 
 // Root installs Debian into the user's cache folder, once, and returns its root,
 // which nobody writes to. Remove the folder for newer packages.
