@@ -18,7 +18,7 @@ type change []string
 // selects reports whether CI runs a test in addition to the unit tier.
 func (c change) selects(t *test) bool {
 	switch {
-	case t.group.tier == unit || t.group.tier == long || t.group.tier == proxmox:
+	case !slices.Contains([]tier{system, platform, broken}, t.group.tier):
 		return false
 	case t.group.tier == system && t.group.code == nil:
 		return true

@@ -121,7 +121,7 @@ func selectJobs(tests []*test, targets []string, full bool) ([]job, error) {
 		case "fuzz":
 			add(fuzz, isFuzzTarget)
 		case "all":
-			add(plain, func(t *test) bool { return t.group.tier != proxmox })
+			add(plain, func(t *test) bool { return t.group.tier != proxmox && t.group.tier != bench })
 			add(race, runsUnderRace)
 			add(fuzz, isFuzzTarget)
 		case "changed":

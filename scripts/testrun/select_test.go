@@ -101,6 +101,7 @@ func TestWhatEveryChangeSelects(t *testing.T) {
 		{group{tier: unit}, false},
 		{group{tier: broken}, false},
 		{group{tier: long, code: []string{"journal/"}}, false},
+		{group{tier: bench, code: []string{"journal/"}}, false},
 		{group{tier: proxmox, code: []string{"journal/"}}, false},
 	} {
 		if got := (change{"journal/append.go"}).selects(&test{file: "systest/a_test.go", group: &c.group}); got != c.want {

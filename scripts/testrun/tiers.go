@@ -8,7 +8,7 @@ const (
 	systemTests = "systest"
 )
 
-// tier decides when a test runs. Each test is in exactly one, and "make test-all" runs all but those for Proxmox.
+// tier decides when a test runs. Each test is in exactly one, and "make test-all" runs all but those for Proxmox and the benchmarks.
 type tier string
 
 const (
@@ -18,6 +18,7 @@ const (
 	broken   tier = "broken"   // CI runs those whose file changed
 	long     tier = "long"     // only make test-all
 	proxmox  tier = "proxmox"  // only make test-proxmox: needs a real Proxmox VE node
+	bench    tier = "bench"    // only run by name, as docs/plan/performance.md says: they print figures, and judge none
 )
 
 // group is tests of one tier that run in the same way.
@@ -672,10 +673,15 @@ var tiers = []*group{
 		tests: map[string]string{
 			"internal/vm/snapshot": `TestCutsAfterAPausedMigration TestCutGivesWayToAResize TestGuardEndsCuts TestInterruptedLookupReturnsNoDomain`,
 			"systest": `TestCaptureBesideVirtnbdbackup TestCaptureFailsOverWhileTheVMMoves TestCaptureLifeCycle TestCaptureLifeCycleWithBackports TestCapturePoints
-				TestCaptureBenchmark TestCaptureSparesTheGuestAtEachStep TestCaptureFailsBackToANewHost TestCaptureSurvivesAdministration
+				TestCaptureSparesTheGuestAtEachStep TestCaptureFailsBackToANewHost TestCaptureSurvivesAdministration
 				TestCaptureFollowsTheChanges TestCaptureFollowsTheChangesWithBackports TestCaptureThawsWithoutTheDaemon TestCaptureUnderAppArmor TestCaptureMovesOnlyChangesOnEachStorage TestCaptureSurvivesAnInterruptedShutdown`,
 		},
 		timeout: 60 * time.Minute,
+	},
+	// Benchmarks that need the hosts and guests of a test.
+	{
+		tier:  bench,
+		tests: map[string]string{"systest": `TestCaptureBenchmark TestServerBenchmark TestShareBenchmark`},
 	},
 	// The crash test as users run it.
 	{
@@ -701,13 +707,13 @@ var tiers = []*group{
 	// iSCSI shares at both sites: their secrets, and how they compare with LIO over a loop device.
 	{
 		tier:    long,
-		tests:   map[string]string{"systest": `TestShareBenchmark TestShareConformsLikeALoopDevice TestShareKeepsItsSecret`},
+		tests:   map[string]string{"systest": `TestShareConformsLikeALoopDevice TestShareKeepsItsSecret`},
 		timeout: 60 * time.Minute,
 	},
 	// Faults, failovers and failbacks of a whole server.
 	{
 		tier:    long,
-		tests:   map[string]string{"systest": `TestServerBenchmark TestServerCopyBoots TestServerManagedFromTheSite TestServerPlannedFailover TestServerReboots TestServerStaysProtected TestServerUnplannedFailover`},
+		tests:   map[string]string{"systest": `TestServerCopyBoots TestServerManagedFromTheSite TestServerPlannedFailover TestServerReboots TestServerStaysProtected TestServerUnplannedFailover`},
 		timeout: 60 * time.Minute,
 	},
 	// Two failbacks of a VMware guest, through a simulated vCenter.

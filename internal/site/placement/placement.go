@@ -1,5 +1,5 @@
 // Package placement chooses the nodes that serve groups after a failover, and estimates what each needs
-// for them. docs/plan/sizing.md has the measurements behind the figures.
+// for them. docs/plan/sizing.md explains the figures.
 package placement
 
 import (
