@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -121,6 +122,14 @@ func (in *inbound) admit(w *Welcome) error {
 	return mayWrite(in.peer, &in.hello, w)
 }
 
+// beforeHello returns errPeerLeft if the sender has closed the connection, as one does that is stopped while it connects.
+func beforeHello(err error) error {
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
+		return errPeerLeft
+	}
+	return err
+}
+
 // readHello reads preface and Hello.
 func (in *inbound) readHello() error {
 	_ = in.conn.SetDeadline(time.Now().Add(helloTimeout))
@@ -128,14 +137,11 @@ func (in *inbound) readHello() error {
 		return context.Cause(in.ctx)
 	}
 	if err := in.conn.AnswerGreeting(); err != nil {
-		if errors.Is(err, io.EOF) {
-			return errPeerLeft
-		}
-		return err
+		return beforeHello(err)
 	}
 	typ, b, err := in.conn.Next()
 	if err != nil {
-		return err
+		return beforeHello(err)
 	}
 	if typ != frameHello {
 		return wire.BadFrame("received message type %d instead of the handshake request", typ)

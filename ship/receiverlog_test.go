@@ -2,7 +2,9 @@ package ship
 
 import (
 	"bytes"
+	"errors"
 	"log/slog"
+	"net"
 	"os"
 	"strings"
 	"sync/atomic"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
 // A source whose group is not known asks every second, for as long as it is there: the
@@ -30,6 +33,34 @@ func TestRefusedSenderIsLoggedOnce(t *testing.T) {
 	}
 	if n := log.Load(); n != 2 {
 		t.Errorf("%d lines for two senders", n)
+	}
+}
+
+// A sender that is stopped while it connects is no failure. Its kernel resets the
+// connection if the receiver's greeting is still unread.
+func TestSenderThatLeavesBeforeItsHelloIsNotLogged(t *testing.T) {
+	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	for _, c := range []struct{ greets, resets bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
+		sender, err := net.DialTCP("tcp", nil, l.Addr().(*net.TCPAddr))
+		if err == nil && c.greets {
+			err = wire.WritePreface(sender, tag())
+		}
+		if err == nil && c.resets {
+			err = sender.SetLinger(0)
+		}
+		conn, acceptErr := l.Accept()
+		if err := errors.Join(err, acceptErr, sender.Close()); err != nil {
+			t.Fatal(err)
+		}
+		log := &endings{}
+		NewReceiver(ReceiverOptions{Logger: slog.New(slog.NewTextHandler(log, nil))}).serve(conn, pki.Identity{})
+		if log.Load() != 0 {
+			t.Errorf("%+v: the receiver logged a failure", c)
+		}
 	}
 }
 
