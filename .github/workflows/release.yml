@@ -43,11 +43,11 @@ jobs:
           gpg --with-colons --list-secret-keys | awk -F: '$1 == "fpr" && !n++ { print "SIGNING_KEY=" $10 }' >>"$GITHUB_ENV"
         env:
           SECRET_KEY: ${{ secrets.SIGNING_KEY }}
-      # A site on GitHub Pages is replaced as a whole, and may have 1 GB.
-      - name: Download the four latest signed releases
+      # A site on GitHub Pages is replaced as a whole, and may have 1 GB. A release takes 200 MB.
+      - name: Download the three latest signed releases
         run: |
           tags=$(gh api "repos/$GITHUB_REPOSITORY/releases" --jq '
-            map(select((.draft | not) and .tag_name != env.TAG and any(.assets[]; .name == "SHA256SUMS.asc"))) | .[:4][].tag_name')
+            map(select((.draft | not) and .tag_name != env.TAG and any(.assets[]; .name == "SHA256SUMS.asc"))) | .[:3][].tag_name')
           earlier=()
           for tag in $tags; do
             gh release download "$tag" --dir "$RUNNER_TEMP/$tag" --pattern '*.deb' --pattern '*.rpm' --pattern 'SHA256SUMS*'
