@@ -12,11 +12,11 @@ import (
 // The command exits with 0 only if no write was lost, or if it has detected every deliberate bug.
 func TestCrashtestCommand(t *testing.T) {
 	seed := fmt.Sprint(seeded.Seed(t))
-	for _, broken := range []string{"", "all"} {
-		out, err := exec.CommandContext(t.Context(), filepath.Join(binDir, "redoubt"), "debug", "crashtest",
-			"--seconds", "20", "--dir", t.TempDir(), "--seed", seed, "--broken="+broken).CombinedOutput()
+	for _, flag := range []string{"--seconds=20", "--broken=all"} {
+		out, err := exec.CommandContext(t.Context(), filepath.Join(binDir, "redoubt"), "debug", "crashtest", flag,
+			"--dir", t.TempDir(), "--seed", seed).CombinedOutput()
 		if err != nil {
-			t.Errorf("--broken=%s: %v\n%s", broken, err, out)
+			t.Errorf("%s: %v\n%s", flag, err, out)
 		}
 	}
 }
