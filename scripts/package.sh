@@ -107,4 +107,5 @@ for arch; do
 done
 [ -z "${ARCHIVES:-}" ] || git archive --prefix="redoubt_${VERSION}_source/" --output "$built/redoubt_${VERSION}_source.tar.gz" HEAD
 (cd "$built" && sha256sum redoubt* | tee SHA256SUMS)
+rm -rf "${OUT:-dist}"/{repository,SHA256SUMS.asc} # They belong to the former SHA256SUMS.
 install -D -m 0644 -t "${OUT:-dist}" "$built"/*

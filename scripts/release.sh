@@ -10,9 +10,8 @@ refuse() {
 	exit 1
 }
 
-read -r -a earlier <<<"${EARLIER:-}"
 if [ -n "${SIGNING_KEY:-}${EARLIER:-}" ]; then
-	bash scripts/repository.sh # A wrong key fails before the build.
+	scripts/repository.sh --check # so that a mistake fails before the build
 fi
 
 # A clone keeps uncommitted changes out of the release.
@@ -36,8 +35,7 @@ VERSION='' ARCHIVES=1 OUT=$out bash scripts/package.sh "$@"
 echo "$notes" >"$out/NOTES.md"
 cd "$OLDPWD"
 if [ -n "${SIGNING_KEY:-}" ]; then
-	bash "$clone/scripts/repository.sh" "$out" "${earlier[@]}"
+	scripts/repository.sh "$out"
 else
-	rm -rf "$out"/{repository,SHA256SUMS.asc} # of another build
 	echo "release: without SIGNING_KEY, nothing is signed, and there are no apt and dnf repositories" >&2
 fi

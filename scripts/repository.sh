@@ -1,9 +1,8 @@
 #!/usr/bin/env bash
 # Signs a release, and builds apt and dnf repositories as static files:
-#   SIGNING_KEY=KEY scripts/repository.sh DIR [EARLIER...]
+#   SIGNING_KEY=KEY [EARLIER="DIR..."] scripts/repository.sh DIR|--check
 # DIR holds what scripts/package.sh has built, and gets SHA256SUMS.asc and the folder "repository".
-# The repositories also offer the packages in each EARLIER, a release that the same key has signed.
-# KEY names a secret key in gpg's keyring. Without DIR, the script only tries the key and the tools.
+# --check only tries the tools, the key and the earlier releases. See docs/reference/packages.md.
 set -euo pipefail
 umask 022
 export LC_ALL=C
@@ -12,6 +11,7 @@ refuse() {
 	exit 1
 }
 
+[[ $# = 1 && ($1 = --check || $1 != -*) ]] || refuse 'usage: SIGNING_KEY=KEY [EARLIER="DIR..."] scripts/repository.sh DIR'
 for tool in gpg=gpg gpgv=gpgv apt-ftparchive=apt-utils createrepo_c=createrepo-c rpmsign=rpm; do
 	command -v "${tool%=*}" >/dev/null || refuse "${tool%=*} is missing; install the Debian package ${tool#*=}"
 done
@@ -19,11 +19,12 @@ done
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 sign() { gpg --quiet --yes --local-user "$SIGNING_KEY" --digest-algo SHA256 --armor "$@"; }
+GPG_TTY=${GPG_TTY:-$(tty || true)} # where gpg asks for a passphrase
+export GPG_TTY
 sign --detach-sign </dev/null >/dev/null ||
-	refuse "gpg cannot sign with the key $SIGNING_KEY; set SIGNING_KEY to the fingerprint of a key that \"gpg --list-secret-keys\" shows"
+	refuse "gpg cannot sign with the key $SIGNING_KEY; \"gpg --list-secret-keys\" must list it, it must not have expired, and a passphrase needs a terminal"
 [ "$(gpg --with-colons --list-keys -- "$SIGNING_KEY" | grep -c ^pub:)" = 1 ] ||
 	refuse "several keys match $SIGNING_KEY; set SIGNING_KEY to the fingerprint of one"
-[ $# -gt 0 ] || exit 0
 
 repository=$work/repository
 mkdir -p "$repository"/{apt/pool,rpm}
@@ -46,13 +47,16 @@ add_packages() { # DIR
 	done <"$1/SHA256SUMS"
 	[ $count -gt 0 ] || refuse "$1/SHA256SUMS lists no package"
 }
-[ -f "$1/SHA256SUMS" ] || refuse "$1 has no SHA256SUMS; build the packages with make release"
-add_packages "$1"
-for earlier in "${@:2}"; do
+read -r -a releases <<<"${EARLIER:-}"
+for earlier in "${releases[@]}"; do
+	[ -f "$earlier/SHA256SUMS" ] || refuse "$earlier/SHA256SUMS does not exist; EARLIER must name folders with the files of a release"
 	gpgv --quiet --keyring "$work/key.gpg" "$earlier"/SHA256SUMS{.asc,} ||
-		refuse "$earlier has no SHA256SUMS with a signature of this key in SHA256SUMS.asc; leave that release out, or sign it with: scripts/repository.sh $earlier"
+		refuse "this key has not signed $earlier/SHA256SUMS; if you trust that release, run: EARLIER= SIGNING_KEY=${SIGNING_KEY@Q} $0 $earlier"
 	add_packages "$earlier"
 done
+[ "$1" != --check ] || exit 0
+[ -f "$1/SHA256SUMS" ] || refuse "$1/SHA256SUMS does not exist; name a folder that make package has built"
+add_packages "$1"
 
 # apt trusts a package because the signed index has its checksum.
 (

@@ -72,10 +72,10 @@ func (f fleet) upgradeFromRepository(pm packageManager) {
 	page, err := os.ReadFile("../docs/start/install.md")
 	t1.must(err)
 	_, section, _ := strings.Cut(string(page), "## From a repository\n")
-	commands := strings.Split(section, "```\n")[2*pm.block+1]
+	blocks := strings.Split(strings.ReplaceAll(section, "https://packages.example.com", "http://t1"), "```\n")
 	for _, m := range f {
 		m.do(pm.prepare)
-		m.do("set -e; url=http://t1/redoubt\n" + commands)
+		m.do("set -e; umask 077; cd /root\n" + blocks[1] + blocks[2*pm.block+1])
 	}
 	content := make([]byte, 32<<20)
 	rand.Read(content)
@@ -137,23 +137,25 @@ func (s packaged) signedReleases() string {
 		trap 'gpgconf --kill all' EXIT
 		refuses() { ! "${@:2}" 2>"$tmp/refusal" && grep "$1" "$tmp/refusal"; }
 		refuses "cannot sign with the key Test" make release OUT="$out/new"
-		test ! -e "$out/new"
 		gpg --batch --passphrase '' --quick-generate-key Test rsa4096 sign never
+		refuses "misspelt/SHA256SUMS does not exist" make release OUT="$out/new" EARLIER=misspelt
+		test ! -e "$out/new"
 
 		git clone --quiet --shared --no-checkout . "$tmp/source"
 		git -C "$tmp/source" checkout --quiet "$(awk '$1 == "0.5.0" { print $2 }' scripts/releases.txt)"
 		make -C "$tmp/source" package ARCH=$arch VERSION=0.5.0 OUT="$out/old"
 		cp -R "$out/old" "$tmp/other"
-		scripts/repository.sh "$out/old"
+		refuses "this key has not signed" make release OUT="$out/new" EARLIER="$out/old"
+		eval "$(sed -n 's/.* run: //p' "$tmp/refusal")"
 		make release ARCH=$arch OUT="$out/new" EARLIER="$out/old"
 		(cd "$out/new" && gpg --verify SHA256SUMS.asc SHA256SUMS && sha256sum --check SHA256SUMS)
 
-		refuses "no SHA256SUMS with a signature" scripts/repository.sh "$out/new" "$tmp/other"
+		export EARLIER=$tmp/other
 		cp "$out/old/SHA256SUMS.asc" "$tmp/other"
 		echo altered | tee -a "$tmp"/other/*.rpm
-		refuses "does not match SHA256SUMS" scripts/repository.sh "$out/new" "$tmp/other"
+		refuses "does not match SHA256SUMS" scripts/repository.sh "$out/new"
 		(cd "$tmp/other" && sha256sum redoubt* >SHA256SUMS)
-		refuses "no SHA256SUMS with a signature" scripts/repository.sh "$out/new" "$tmp/other"`
+		refuses "this key has not signed" scripts/repository.sh "$out/new"`
 	dir := filepath.Join(binDir, "signed-releases")
 	s.must(once.Fill(dir, func(out string) error {
 		cmd := exec.CommandContext(s.ctx, "bash", "-eux", "-o", "pipefail", "-c", script)
