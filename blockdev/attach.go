@@ -177,7 +177,8 @@ func (o *AttachOptions) connect(ctx context.Context) (*os.File, agreed, error) {
 // mounted, or used in another way, is refused with redoubt.ErrState.
 func Detach(dev string) error {
 	return withDevice(dev, func(k *kernel, index int) error {
-		f, err := os.OpenFile(dev, os.O_RDWR|unix.O_EXCL, 0)
+		// Closing a writable descriptor would make udev read the partition table of the disconnected device.
+		f, err := os.OpenFile(dev, os.O_RDONLY|unix.O_EXCL, 0)
 		if errors.Is(err, unix.EBUSY) {
 			return &redoubt.Error{Op: "detach", Object: dev, Err: fmt.Errorf("the device is in use: %w", redoubt.ErrState),
 				Hint: "unmount the device first; --force detaches it while it is in use, and writes that were not synced are lost"}

@@ -78,17 +78,12 @@ func TestPhysicalDisksInGuest(t *testing.T) {
 		t.Errorf("after the reboot: %q", got)
 	}
 	b.guest("umount /srv/shop")
-	b.noIOErrors()
 	b.guest("redoubt disk detach /dev/redoubt/shop/data")
 	if left := b.guest("find /dev/redoubt /etc/systemd /run/udev/rules.d -name data -o -name '*shop:data*'"); left != "" {
 		t.Errorf("detach has left %s", left)
 	}
-	// udev rescans a device that was open for writing, and its reads may come after the detach.
-	for line := range strings.Lines(b.vm.Console()) {
-		if strings.Contains(line, "I/O error") && !strings.Contains(strings.ToLower(line), "read") {
-			t.Errorf("detach caused a failed write: %s", line)
-		}
-	}
+	b.guest("udevadm settle")
+	b.noIOErrors()
 }
 
 // A QEMU without libvirt is moved by QMP, and written to at every step.
