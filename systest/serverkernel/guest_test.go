@@ -138,6 +138,17 @@ func build(t *testing.T, path string, flags ...string) string {
 	return path
 }
 
+// useBackportsQEMU puts that QEMU first in PATH. With two CPUs, QEMU 7.2 can run an outdated
+// translation of code that the guest's kernel has just patched, and the kernel then panics at an int3.
+func useBackportsQEMU(t *testing.T, dir string) {
+	usr := strings.TrimSpace(string(must(child("bash", "", "../../scripts/backports.sh").Output()))) + "/usr"
+	script := fmt.Sprintf(`#!/bin/sh
+LD_LIBRARY_PATH='%[1]s/lib/x86_64-linux-gnu' exec '%[1]s/bin/qemu-system-x86_64' -L '%[1]s/share/qemu' -L '%[1]s/share/seabios' "$@"
+`, usr)
+	check(os.WriteFile(dir+"/qemu-system-x86_64", []byte(script), 0o755))
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+}
+
 // enter reports whether the test is in its guest. If it is not, enter runs it there.
 func (m machine) enter(t *testing.T) bool {
 	if inGuest() {
@@ -157,8 +168,8 @@ func (m machine) enter(t *testing.T) bool {
 	if m.backports {
 		contents.Kernel = strings.TrimSpace(string(must(child("bash", "", "../../scripts/backports.sh", "linux-image-cloud-amd64").Output())))
 	}
-	// QEMU 7.2 can corrupt the flags after CMPXCHG16B, which crashes Linux 6.12.
-	qemu := strings.Fields("-cpu qemu64,-cx16 -m 1200 -smp 2 -smbios type=1,product=" + guestName + " " + m.qemu)
+	useBackportsQEMU(t, dir)
+	qemu := strings.Fields("-m 1200 -smp 2 -smbios type=1,product=" + guestName + " " + m.qemu)
 	for i, d := range m.drives {
 		path := fmt.Sprint(dir, "/disk", i)
 		check(errors.Join(os.WriteFile(path, nil, 0o600), os.Truncate(path, d.size)))
