@@ -104,7 +104,8 @@ func (f fleet) upgradeFromRepository(pm packageManager) {
 
 	sum := fmt.Sprintf("%x", sha256.Sum256(content))
 	host.await("redoubt bookmark shop after")
-	host.says("sha256sum /srv/images/data.img", sum)
+	host.says("nbdcopy 'nbd+unix:///data?socket=/run/redoubt/shop.sock' - | sha256sum", sum)
+	host.await("sha256sum /srv/images/data.img | grep " + sum) // The daemon applies its journal to the image a little later.
 	f.recovers("host1", sum, "--at bookmark:after")
 	f.recovers("host1", firstSum, "--at bookmark:before")
 }
