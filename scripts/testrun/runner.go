@@ -26,7 +26,7 @@ var systemdVariable = regexp.MustCompile(`^(NOTIFY_SOCKET|INVOCATION_ID|JOURNAL_
 type runner struct {
 	dir       string // absolute; test binaries and logs, kept between runs
 	tempDir   string // the programs, and what tests build for each other in this run
-	scratch   string // the tests' TMPDIR, because a test that is stopped cannot remove its files
+	scratch   string // a TMPDIR for tests, because one that is stopped cannot remove its files
 	module    string
 	binaries  map[binary]string
 	seed      string
@@ -112,7 +112,10 @@ func (r *runner) execute(ctx context.Context, res *result) (err error) {
 	cmd := r.command(ctx, res.job)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = res.pkg, logFile, logFile
 	cmd.Env = append(slices.DeleteFunc(cmd.Environ(), systemdVariable.MatchString), "REDOUBT_SEED="+r.seed, "REDOUBT_TEST_PROGRAMS="+r.programs(res.race),
-		"TMPDIR="+r.scratch, "GORACE=atexit_sleep_ms=50 "+os.Getenv("GORACE"))
+		"GORACE=atexit_sleep_ms=50 "+os.Getenv("GORACE"))
+	if res.group.tier == platform || res.group.tier == long { // Their files are large. Others need short paths for their sockets.
+		cmd.Env = append(cmd.Env, "TMPDIR="+r.scratch)
+	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if r.ownMounts {
 		// A test that makes a mount namespace copies all mounts that it sees, and would keep
