@@ -178,7 +178,7 @@ func (g *Guided) makeHistory(ctx context.Context) error {
 		g.as("carol", "bookmark", "billing", "month-end"),
 		g.as("bob", "retention", "set", "mail", "every=5m,1h=7d"), // becomes a pending request
 	}, {
-		g.as("carol", "plan", "test", "back-office"),
+		g.as("carol", "plan", "test", "back-office", "--time", "latest"), // The groups may be too new to have a common time.
 		g.as("carol", "plan", "cleanup", "back-office/1"),
 		g.as("bob", "failover", "planned", "mail"),
 		g.as("bob", "failover", "commit", "mail"),
