@@ -265,5 +265,10 @@ func TestProductionSurvivesItsNode(t *testing.T) {
 		}
 		b.checkWrites(c, false)
 		b.must(c.Close())
+		b.until(func() bool { // The old node disconnects new clients too, until its catalog has the takeover.
+			c := b.connect(old)
+			defer c.Close()
+			return c.ReadAt(make([]byte, 4096), 0) == nil
+		})
 	}
 }
