@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -43,6 +44,8 @@ func (w *walFiles) look() (damaged bool) {
 	if err != nil {
 		return errors.Is(err, fs.ErrNotExist)
 	}
+	// The node itself deletes the reserve when the disk is full, and creates it again later.
+	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return e.Name() == reserveFile })
 	before, short := w.known, len(entries) < 2
 	damaged, w.short, w.known = short && w.short, short, map[string]fs.FileInfo{}
 	for _, e := range entries {
