@@ -98,6 +98,14 @@ func (s *site) quiet(serving *host) bool {
 	return settled && slices.Contains(strings.Fields(atSecondary), g.GetState()) && len(members) > 0 && !slices.ContainsFunc(members, unsound)
 }
 
+// memberHosts returns the hosts of the cluster's nodes. A node whose addition has failed runs, but is not among them.
+func (s *site) memberHosts(node *host) (hosts []*host) {
+	for _, n := range s.members(node) {
+		hosts = append(hosts, s.named(n.GetId())...)
+	}
+	return hosts
+}
+
 // leaveShortSpace shrinks a node's file system until endShortage.
 func (s *site) leaveShortSpace(h *host) {
 	if s.mounts {
@@ -162,7 +170,7 @@ func (o *outageClients) prepare(blocks string) (serving *host) {
 	case "released":
 		s.leaveShortSpace(o.node)
 	case "unhydrated":
-		others := slices.DeleteFunc(s.named("secondary"), func(h *host) bool { return h == o.node })
+		others := slices.DeleteFunc(s.memberHosts(o.node), func(h *host) bool { return h == o.node })
 		for _, h := range others {
 			s.leaveShortSpace(h)
 		}
@@ -219,7 +227,7 @@ func noiseSector(st stamp, off uint64) []byte {
 // of the serving node. Each other node has a reader too, whose requests it forwards.
 func (o *outageClients) run(serving *host, length time.Duration) error {
 	s := o.site
-	nodes := append([]*host{serving}, s.named("secondary")...)
+	nodes := append([]*host{serving}, s.memberHosts(serving)...)
 	clients, errs := make([]*oracle.Client, len(nodes)), make([]error, len(nodes))
 	for i, h := range nodes {
 		c, hangUp := s.connect(h, o.disk)
