@@ -227,7 +227,7 @@ console-year: deps build ## measure the time to show a group with a year of hist
 	$(GO) run ./bench/rto -page -history 1000000 -disk-gib 1024 $(RTO)
 
 .PHONY: rto-failover
-rto-failover: build ## measure failover times and write downtime for several disk sizes and lags; RTO="-disk-gib 1" (6 minutes)
+rto-failover: build ## measure failover times and write downtime for several disk sizes and lags; RTO="-disk-gib 1" (17 minutes, 10 GiB)
 	$(GO) run ./bench/failover $(RTO)
 
 .PHONY: bench-relay

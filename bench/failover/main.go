@@ -41,7 +41,7 @@ func parse(args []string) (o options, err error) {
 	fs := flag.NewFlagSet("failover", flag.ContinueOnError)
 	fs.StringVar(&o.bin, "bin", "bin", "folder of redoubt and redoubtd")
 	fs.StringVar(&o.dir, "dir", "", "folder for disks and nodes (default: a new one under the temporary folder)")
-	fs.StringVar(&disks, "disk-gib", "1,1024,8192", "sizes of the disk in GiB; the image is sparse")
+	fs.StringVar(&disks, "disk-gib", "1,1024", "sizes of the disk in GiB; the image is sparse")
 	fs.StringVar(&backlogs, "backlog-mib", "0,64,256", "what is written in a hurry just before a failover, in MiB")
 	fs.IntVar(&o.opens, "opens", 10, "test failovers of each row")
 	if err := fs.Parse(args); err != nil {
