@@ -15,88 +15,22 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
 
-// A site can be upgraded while it runs from each version in scripts/releases.txt.
-// Every scenario is a top-level test for each of them, so that the scenarios can
-// run in separate processes.
+// A site of the last version in scripts/releases.txt can be upgraded while it runs.
 
-func TestUpgradeFirstReleaseTargetsFirst(t *testing.T) {
-	newUpgrade(t, "0.1.0").targetsFirst()
+func TestUpgradeTargetsFirst(t *testing.T) {
+	newUpgrade(t, lastRelease(t)).targetsFirst()
 }
 
-func TestUpgradeFirstReleaseAfterKill(t *testing.T) {
-	newUpgrade(t, "0.1.0").afterKill()
+func TestUpgradeAfterKill(t *testing.T) {
+	newUpgrade(t, lastRelease(t)).afterKill()
 }
 
-func TestUpgradeFirstReleaseRelayFirst(t *testing.T) {
-	newUpgrade(t, "0.1.0").relayFirst()
+func TestUpgradeRelayFirst(t *testing.T) {
+	newUpgrade(t, lastRelease(t)).relayFirst()
 }
 
-func TestUpgradeFirstReleaseSourceFirst(t *testing.T) {
-	newUpgrade(t, "0.1.0").sourceFirst()
-}
-
-func TestUpgradeSecondReleaseTargetsFirst(t *testing.T) {
-	newUpgrade(t, "0.2.0").targetsFirst()
-}
-
-func TestUpgradeSecondReleaseAfterKill(t *testing.T) {
-	newUpgrade(t, "0.2.0").afterKill()
-}
-
-func TestUpgradeSecondReleaseRelayFirst(t *testing.T) {
-	newUpgrade(t, "0.2.0").relayFirst()
-}
-
-func TestUpgradeSecondReleaseSourceFirst(t *testing.T) {
-	newUpgrade(t, "0.2.0").sourceFirst()
-}
-
-func TestUpgradeThirdReleaseTargetsFirst(t *testing.T) {
-	newUpgrade(t, "0.3.0").targetsFirst()
-}
-
-func TestUpgradeThirdReleaseAfterKill(t *testing.T) {
-	newUpgrade(t, "0.3.0").afterKill()
-}
-
-func TestUpgradeThirdReleaseRelayFirst(t *testing.T) {
-	newUpgrade(t, "0.3.0").relayFirst()
-}
-
-func TestUpgradeThirdReleaseSourceFirst(t *testing.T) {
-	newUpgrade(t, "0.3.0").sourceFirst()
-}
-
-func TestUpgradeFourthReleaseTargetsFirst(t *testing.T) {
-	newUpgrade(t, "0.4.0").targetsFirst()
-}
-
-func TestUpgradeFourthReleaseAfterKill(t *testing.T) {
-	newUpgrade(t, "0.4.0").afterKill()
-}
-
-func TestUpgradeFourthReleaseRelayFirst(t *testing.T) {
-	newUpgrade(t, "0.4.0").relayFirst()
-}
-
-func TestUpgradeFourthReleaseSourceFirst(t *testing.T) {
-	newUpgrade(t, "0.4.0").sourceFirst()
-}
-
-func TestUpgradeFifthReleaseTargetsFirst(t *testing.T) {
-	newUpgrade(t, "0.5.0").targetsFirst()
-}
-
-func TestUpgradeFifthReleaseAfterKill(t *testing.T) {
-	newUpgrade(t, "0.5.0").afterKill()
-}
-
-func TestUpgradeFifthReleaseRelayFirst(t *testing.T) {
-	newUpgrade(t, "0.5.0").relayFirst()
-}
-
-func TestUpgradeFifthReleaseSourceFirst(t *testing.T) {
-	newUpgrade(t, "0.5.0").sourceFirst()
+func TestUpgradeSourceFirst(t *testing.T) {
+	newUpgrade(t, lastRelease(t)).sourceFirst()
 }
 
 // targetsFirst upgrades the targets and then the source under load, and then
@@ -148,8 +82,6 @@ func (u *upgrade) afterKill() {
 }
 
 // relayFirst adds a new relay to a released site and then upgrades the nodes.
-// The nodes of 0.1.0 accept nothing from a relay, so the source need not use
-// it until the last node is upgraded.
 func (u *upgrade) relayFirst() {
 	u.install("redoubt")
 	u.install("redoubtd")

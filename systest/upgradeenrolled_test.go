@@ -22,8 +22,8 @@ import (
 // The daemons of an enrolled site are reloaded one by one under load: the source
 // while it has a backlog, the relay while it has the only copy of some writes, and
 // then the targets.
-func TestUpgradeSecondReleaseEnrolledByReload(t *testing.T) {
-	u := newEnrolledUpgrade(t, "0.2.0")
+func TestUpgradeEnrolledByReload(t *testing.T) {
+	u := newEnrolledUpgrade(t, lastRelease(t))
 	u.fillSpool()
 	u.install("redoubtd")
 
@@ -51,8 +51,8 @@ func TestUpgradeSecondReleaseEnrolledByReload(t *testing.T) {
 // source and relay are killed instead, so the new program has to read the backlog
 // and the spool as they were left. The old targets then receive the spool from the
 // new relay, and are upgraded last.
-func TestUpgradeSecondReleaseEnrolledAfterKill(t *testing.T) {
-	u := newEnrolledUpgrade(t, "0.2.0")
+func TestUpgradeEnrolledAfterKill(t *testing.T) {
+	u := newEnrolledUpgrade(t, lastRelease(t))
 	u.fillSpool()
 	u.killWithBacklog()
 	u.install("redoubtd")

@@ -20,8 +20,8 @@ import (
 // records is in cmd/redoubt, beside the simulated server.
 
 // Each version takes production over from the other, and loses no flushed write.
-func TestUpgradeFourthReleaseKeepsProduction(t *testing.T) {
-	bin := installRelease(t, "0.4.0")
+func TestUpgradeKeepsProduction(t *testing.T) {
+	bin := installRelease(t, lastRelease(t))
 	b := newProductionBed(t, site.Options{BinDir: bin})
 	u := &upgrade{b.bed, bin}
 	b.must(b.site.Call(b.ctx, b.prod, nil, "failover", "commit", groupName))

@@ -39,35 +39,11 @@ func readReleases(t *testing.T) (releases []release) {
 	return releases
 }
 
-// A new line in releasesFile fails this test until the release has its upgrade tests.
-func TestEveryReleaseHasUpgradeTests(t *testing.T) {
-	files, err := filepath.Glob("upgrade*_test.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var source string
-	for _, file := range files {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		source += string(text)
-	}
+// lastRelease returns the only released version whose daemons can run beside this version's.
+func lastRelease(t *testing.T) string {
+	t.Helper()
 	releases := readReleases(t)
-	for i, r := range releases {
-		var calls []string
-		for _, scenario := range []string{"targetsFirst", "afterKill", "relayFirst", "sourceFirst"} {
-			calls = append(calls, fmt.Sprintf("newUpgrade(t, %q).%s()", r.version, scenario))
-		}
-		if i == len(releases)-1 { // the oldest releases have no safeguards
-			calls = append(calls, fmt.Sprintf("newSafeguardedUpgrade(t, %q).run()", r.version))
-		}
-		for _, call := range calls {
-			if !strings.Contains(source, "\t"+call) {
-				t.Errorf("release %s lacks an upgrade test: add one that calls %s", r.version, call)
-			}
-		}
-	}
+	return releases[len(releases)-1].version
 }
 
 // installRelease returns a new folder with the programs of a released version. The

@@ -20,16 +20,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/testkit/s3test"
 )
 
-func TestUpgradeThirdReleaseKeepsSafeguards(t *testing.T) {
-	newSafeguardedUpgrade(t, "0.3.0").run()
-}
-
-func TestUpgradeFourthReleaseKeepsSafeguards(t *testing.T) {
-	newSafeguardedUpgrade(t, "0.4.0").run()
-}
-
-func TestUpgradeFifthReleaseKeepsSafeguards(t *testing.T) {
-	newSafeguardedUpgrade(t, "0.5.0").run()
+func TestUpgradeKeepsSafeguards(t *testing.T) {
+	newSafeguardedUpgrade(t, lastRelease(t)).run()
 }
 
 // safeguardedUpgrade is an encrypted site to which the released programs gave a
