@@ -105,7 +105,6 @@ var importTable = []importRule{
 	{"target/cache", nil},
 	{"target/segment", with(libraries, "target/cache")},
 	{"target/index", with(libraries, "target/cache")},
-	{"target/retention", []string{"timeline"}},
 	{"target/shards", with(libraries, "ship", "cluster/catalog", "target/peers", "target/cache", "target/segment", "target/index")},
 	{"target/view", with(libraries, "ship", "cluster/catalog", "target/cache", "target/index", "target/shards")},
 	{"target/history", with(libraries, "internal/safeguard/suspicion", "timeline", "ship", "cluster/catalog", "target/index", "target/shards")},
@@ -152,7 +151,6 @@ var importTable = []importRule{
 	{"bench/target", []string{"admin/v1", "demo/site", "bench/coldcache", "bench/rig", "bench/stats"}},
 	{"bench/rto", with(libraries, "bench/coldcache", "bench/stats", "internal/testkit/oracle", "admin", "demo/site", "cluster", "ship", "target")},
 	{"systest", []string{".", "internal/base/cpio", "internal/base/loopback", "internal/testkit/oracle", "admin/v1", "demo"}},
-	{"scripts/apicheck", nil},
 	{"scripts/testrun", nil},
 }
 

@@ -9,15 +9,11 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/imagewatch"
 )
 
-// Stamp is the metadata that changes when a file or block device is written. A stamp that
-// has changed is a reason to compare content, and no proof that it differs.
-type Stamp = imagewatch.Stamp
-
 // StampOf returns the stamp of the file or block device at path.
-func StampOf(path string) (Stamp, error) {
+func StampOf(path string) (imagewatch.Stamp, error) {
 	var st unix.Stat_t
 	if err := unix.Stat(path, &st); err != nil {
-		return Stamp{}, &os.PathError{Op: "stat", Path: path, Err: err}
+		return imagewatch.Stamp{}, &os.PathError{Op: "stat", Path: path, Err: err}
 	}
 	return imagewatch.StampOf(&st), nil
 }

@@ -56,7 +56,7 @@ type imageWatch struct {
 	writing int    // own writes under way
 	ended   uint64 // own writes that have returned
 	synced  uint64 // how many of them a Sync has covered
-	stamp   Stamp
+	stamp   imagewatch.Stamp
 	stamped bool   // no own write has changed the stamp since it was taken
 	changed bool   // another program has, since the last inspection
 	budget  int    // own writes until write events are turned off; 0 if they are off

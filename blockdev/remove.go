@@ -12,13 +12,10 @@ import (
 // closed. Whoever exports the volume has let go of it before. On an error the disk
 // is as it was. The journal's records of it stay; whoever opens the group without
 // it says so, see GroupOptions.Gone.
-func (g *Group) Remove(ctx context.Context, id redoubt.DiskID) error {
-	return g.RemoveWith(ctx, id, func() error { return nil })
-}
-
-// RemoveWith is like Remove, but calls commit once the disk's writes are durable, before it closes
+//
+// Remove calls commit once the disk's writes are durable, before it closes
 // the backing. If commit fails, the disk stays in the group.
-func (g *Group) RemoveWith(ctx context.Context, id redoubt.DiskID, commit func() error) error {
+func (g *Group) Remove(ctx context.Context, id redoubt.DiskID, commit func() error) error {
 	d, err := g.disk("remove disk", id, redoubt.Extent{})
 	if err != nil {
 		return err

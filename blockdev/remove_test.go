@@ -72,7 +72,7 @@ func TestRemove(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx := context.Background()
-	if err := g.Remove(ctx, 2); err != nil {
+	if err := g.Remove(ctx, 2, func() error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 	close(stop)
@@ -91,7 +91,7 @@ func TestRemove(t *testing.T) {
 	if _, ok := g.Volume("b"); ok || len(g.Volumes()) != 1 || len(g.Stats().Disks) != 1 {
 		t.Error("it is still there")
 	}
-	if err := g.Remove(ctx, 2); !errors.Is(err, redoubt.ErrNotFound) {
+	if err := g.Remove(ctx, 2, func() error { return nil }); !errors.Is(err, redoubt.ErrNotFound) {
 		t.Errorf("removed twice: %v", err)
 	}
 	im, err := OpenImage(filepath.Join(dir, "b"), 0) // free for others

@@ -144,7 +144,7 @@ func (g *Group) serveAdded(d newDisk) error {
 		id.Images = images
 	})
 	if err != nil {
-		return errors.Join(err, g.disks.Remove(context.Background(), d.disk.ID))
+		return errors.Join(err, g.disks.Remove(context.Background(), d.disk.ID, func() error { return nil }))
 	}
 	crashpoint.Here("source.add.durable")
 	if end := g.roster.endStream.Load(); end != nil {

@@ -53,14 +53,6 @@ func (g *Group) UnflushedClients(e redoubt.Epoch) []string {
 	return nil
 }
 
-// Grow makes a disk larger, to size bytes or, if size is 0, to what its image
-// or device has by now. What the image holds in the new range is kept and replicated;
-// earlier points keep the old size. Clients see the new size when they connect again.
-func (g *Group) Grow(ctx context.Context, name string, size uint64) (before, after redoubt.Disk, err error) {
-	out, err := g.GrowWith(ctx, name, GrowOptions{Size: size})
-	return out.Before, out.After, err
-}
-
 // RemoveDisk takes a disk out of the group: its clients are sent away, what they
 // wrote is made durable in its image, which is left alone from then on, and the
 // order of writes says that it has left. Points of before keep it. A host that does

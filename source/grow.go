@@ -42,7 +42,7 @@ type GrowOptions struct {
 	Zero bool   // discard what the image holds in the new range
 }
 
-// Grown is the result of Group.GrowWith.
+// Grown is the result of Group.Grow.
 type Grown struct {
 	Before, After redoubt.Disk
 	// CopyBytes is how much of the new range is copied to the secondary. The group has no
@@ -50,8 +50,9 @@ type Grown struct {
 	CopyBytes uint64
 }
 
-// GrowWith is Grow with options.
-func (g *Group) GrowWith(ctx context.Context, name string, o GrowOptions) (out Grown, err error) {
+// Grow makes a disk larger. What the image holds in the new range is kept and replicated, unless
+// o.Zero is set. Earlier points keep the old size. Clients see the new size when they connect again.
+func (g *Group) Grow(ctx context.Context, name string, o GrowOptions) (out Grown, err error) {
 	if err := g.supports(opGrow, name); err != nil {
 		return out, err
 	}

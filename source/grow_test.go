@@ -52,7 +52,7 @@ func TestGrowKeepsAnImageSparse(t *testing.T) {
 		cfg := nbdConfig(t, "")
 		h, g := openOne(t, cfg)
 		enlargeImage(t, cfg, make([]byte, 4096), 2<<20) // allocated zeros need no copy either
-		out, err := g.GrowWith(t.Context(), "d1", GrowOptions{Zero: zero})
+		out, err := g.Grow(t.Context(), "d1", GrowOptions{Zero: zero})
 		if _, gap := g.custody.Gap(); err != nil || gap || out.After.Size != grownSize || out.CopyBytes != 0 {
 			t.Errorf("zero %t: %+v, gap %t, %v", zero, out, gap, err)
 		}
@@ -69,7 +69,7 @@ func TestGrowKeepsAndCopiesData(t *testing.T) {
 	const at = 9 << 20
 	for name, grow := range map[string]func(*testing.T, *Group) error{
 		"completed": func(t *testing.T, g *Group) error {
-			_, _, err := g.Grow(t.Context(), "d1", 0)
+			_, err := g.Grow(t.Context(), "d1", GrowOptions{})
 			return err
 		},
 		"interrupted": func(_ *testing.T, g *Group) error { // the first step only, as before a crash
@@ -108,7 +108,7 @@ func TestGrowDiscardsDataWhenTold(t *testing.T) {
 	h, g := openOne(t, cfg)
 	defer closeHost(t, h)
 	enlargeImage(t, cfg, []byte{7}, 9<<20)
-	_, err := g.GrowWith(t.Context(), "d1", GrowOptions{Zero: true})
+	_, err := g.Grow(t.Context(), "d1", GrowOptions{Zero: true})
 	got := make([]byte, 512)
 	if err := errors.Join(err, g.disks.ReadCurrent(1, got, 9<<20)); err != nil || got[0] != 0 {
 		t.Errorf("read %d, %v", got[0], err)

@@ -33,7 +33,7 @@ func TestOneHostMixesKinds(t *testing.T) {
 			b.Error("the served disk lacks its write")
 		}
 		for g, cuts := range map[*Group]bool{captured: true, plain: false} {
-			_, err := g.GrowWith(b.Context(), g.Disks()[0].Name, GrowOptions{})
+			_, err := g.Grow(b.Context(), g.Disks()[0].Name, GrowOptions{})
 			for what, is := range map[string]bool{
 				"Captured":             g.Captured(),
 				"has a capture status": g.Status().Capture != nil,

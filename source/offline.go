@@ -6,6 +6,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/base/imagewatch"
 	"github.com/redoubt-dr/redoubt/internal/disk/trust"
 )
 
@@ -27,8 +28,8 @@ const keptStarts = 100
 
 type imageRecord struct {
 	// Trace is the start that the image's trace names; 0 if it has none.
-	Trace uint64          `json:"trace,omitempty"`
-	Stamp *blockdev.Stamp `json:"stamp,omitempty"` // nil while the image is open, or if it was not at its path
+	Trace uint64            `json:"trace,omitempty"`
+	Stamp *imagewatch.Stamp `json:"stamp,omitempty"` // nil while the image is open, or if it was not at its path
 	// Reached is the position in the image's trace. It is kept up to date while the images have the
 	// only copy of dropped writes, because no comparison would then find a rollback.
 	Reached redoubt.Position `json:"reached,omitzero"`
@@ -121,7 +122,7 @@ func (in *interference) offlineEvent(leftItsPath bool) trust.Event {
 
 // offlineChange describes the evidence that an image does not hold what the journal wrote
 // to it, to follow the image's name. It returns "" if there is none.
-func (o *opening) offlineChange(id redoubt.DiskID, path string, before imageRecord, stamp blockdev.Stamp) (string, error) {
+func (o *opening) offlineChange(id redoubt.DiskID, path string, before imageRecord, stamp imagewatch.Stamp) (string, error) {
 	mark, _, err := markImage(path)
 	if err != nil {
 		return "", err

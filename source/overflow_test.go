@@ -89,7 +89,7 @@ func TestASizeThatWasGivenUpIsToldAgain(t *testing.T) {
 	if err := os.Truncate(cfg.Groups[0].Disks[0].Path, 2<<20); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := g.Grow(t.Context(), "d1", 0); err != nil {
+	if _, err := g.Grow(t.Context(), "d1", GrowOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	if err := g.kind.(*servedKind).overflow.fold(g.secondary()); err != nil {

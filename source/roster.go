@@ -74,7 +74,7 @@ func (ro *roster) remove(ctx context.Context, name string) (redoubt.Disk, error)
 	if err := ro.exports.server.Remove(name); err != nil && ro.servesDisks {
 		return d, err
 	}
-	err := ro.disks.RemoveWith(ctx, d.ID, func() error {
+	err := ro.disks.Remove(ctx, d.ID, func() error {
 		crashpoint.Here("source.remove.closed")
 		return ro.authority.changeIdentity(func(id *identity) { id.remove(d) })
 	})

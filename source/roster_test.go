@@ -34,7 +34,7 @@ func TestSecondaryKnowsTheDisks(t *testing.T) {
 	if !g.authority.identity().joins(more.ID) || g.authority.identity().added() != "more" || len(g.authority.identity().members()) != len(g.Disks())-1 {
 		t.Fatalf("added: %+v", g.authority.identity())
 	}
-	if _, _, err := g.Grow(t.Context(), "more", 2<<20); !errors.Is(err, redoubt.ErrState) {
+	if _, err := g.Grow(t.Context(), "more", GrowOptions{Size: 2 << 20}); !errors.Is(err, redoubt.ErrState) {
 		t.Errorf("it grew while it is added: %v", err)
 	}
 	if hello := g.contact.hello(); len(hello.Members()) != len(g.Disks())-1 {

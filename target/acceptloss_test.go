@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 	"github.com/redoubt-dr/redoubt/target/segment"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // rot corrupts the nodes' shards of a segment, and waits until the catalog counts it as lost.
@@ -69,7 +69,7 @@ func TestAcceptLoss(t *testing.T) {
 	h.start()
 	noErr(t, h.node.Barrier(ctx))
 	noErr(t, h.store.TryNewest(ctx, f.group))
-	f.policy(catalog.Policy{Every: time.Minute})
+	f.policy(timeline.Policy{Every: time.Minute})
 	noErr(t, h.store.Retention().Retain(ctx, f.group))
 	counts(0, 0)
 	f.check([]redoubt.LSN{redoubt.LSN(len(f.all))}, 1)

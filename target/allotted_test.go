@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 	"github.com/redoubt-dr/redoubt/target/thin"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // What site policies allot goes before the node's default, and while it cannot be read
@@ -23,13 +24,13 @@ func TestAllottedRetentionGoesFirst(t *testing.T) {
 	c.add(time.Hour)
 	f.burst(8, time.Second)
 	for _, step := range []struct {
-		allotted *catalog.Policy
+		allotted *timeline.Policy
 		err      error
 		kept     bool
-	}{{nil, redoubt.ErrState, true}, {&catalog.Policy{Every: 2 * time.Hour}, nil, true}, {nil, nil, false}} {
+	}{{nil, redoubt.ErrState, true}, {&timeline.Policy{Every: 2 * time.Hour}, nil, true}, {nil, nil, false}} {
 		o := f.owner.store.thinning()
-		o.Policy = &catalog.Policy{Every: time.Minute}
-		o.Allotted = func(*catalog.Catalog, *catalog.Group) (*catalog.Policy, error) { return step.allotted, step.err }
+		o.Policy = &timeline.Policy{Every: time.Minute}
+		o.Allotted = func(*catalog.Catalog, *catalog.Group) (*timeline.Policy, error) { return step.allotted, step.err }
 		_, err := thin.New(t.Context(), o).Begin(t.Context(), f.group)
 		if r := f.owner.node.Catalog().Retention(f.group); !errors.Is(err, step.err) || r.Has(old) != step.kept {
 			t.Fatalf("%+v: the policy is %s, the point is kept: %v; %v", step, r.Policy, r.Has(old), err)

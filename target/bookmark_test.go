@@ -35,7 +35,7 @@ func TestBookmarksByNameAndKind(t *testing.T) {
 	c.set(day1())
 	s := newSiteAt(t, 3, c.now)
 	f := newFeed(t, s, c, rng)
-	p, err := catalog.ParsePolicy("every=2m,1m=10m,bookmarks=3h")
+	p, err := timeline.ParsePolicy("every=2m,1m=10m,bookmarks=3h")
 	noErr(t, err)
 	f.policy(p)
 	f.baseline()

@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 	"github.com/redoubt-dr/redoubt/ship"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // promoted fails the group over to a point and, before anything is written
@@ -107,7 +108,7 @@ func TestBranchAfterAnEmptyEpochSurvivesPruning(t *testing.T) {
 	n := f.promoted(redoubt.LSN(len(f.all) - 7))
 	n.burst(1, 300*time.Millisecond)
 	last := redoubt.LSN(len(n.all))
-	propose(catalog.SetPin{Group: f.group, Pin: catalog.Pin{Name: "wanted", Kind: catalog.PinOperator, Position: n.position(last)}})
+	propose(catalog.SetPin{Group: f.group, Pin: timeline.Pin{Name: "wanted", Kind: timeline.PinOperator, Position: n.position(last)}})
 	n.c.add(48 * time.Hour)
 	n.burst(1, 300*time.Millisecond)
 	_, err := f.owner.store.Retention().ConfirmClock(t.Context(), f.group)

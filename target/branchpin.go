@@ -8,6 +8,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/disk/branchpin"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // hostPinLimit is the number of a group's pins from which its host can add none. It leaves room for
@@ -20,7 +21,7 @@ func (c *comparer) pinForHost(ctx context.Context, g *catalog.Group, branch stri
 		return fmt.Errorf("the group already has %d pins: %w", n, redoubt.ErrState)
 	}
 	for _, name := range branchpin.Names(branch) {
-		pin := catalog.Pin{Name: name, Kind: catalog.PinOperator, Position: at, Time: c.now().UnixNano(), By: catalog.SourceWriter(g.Source)}
+		pin := timeline.Pin{Name: name, Kind: timeline.PinOperator, Position: at, Time: c.now().UnixNano(), By: catalog.SourceWriter(g.Source)}
 		if err = c.propose(ctx, catalog.SetPin{Group: g.ID, Pin: pin}); !errors.Is(err, redoubt.ErrExists) {
 			break
 		}

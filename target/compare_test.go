@@ -64,7 +64,7 @@ func TestLostJournalIsFoundOut(t *testing.T) {
 	}
 
 	at := g.Committed
-	g, err = s.nodes[1].store.Resync(t.Context(), src.group)
+	g, err = s.nodes[1].store.Resync(t.Context(), src.group, "")
 	noErr(t, err)
 	w, err = src.greet(func(h *ship.Hello) { h.UUID = "another" })
 	if err != nil || w.Lost != "" || w.Compare != at || w.UUID != g.UUID || w.Epoch != 2 || w.Fenced {

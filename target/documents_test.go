@@ -39,7 +39,7 @@ func TestHelloDoesNotReplaceAnUnreadableDocument(t *testing.T) {
 	put(runsTable.Kind, []byte("{"))
 	_, err := owner.node.Propose(t.Context(), catalog.RequireResync{Group: src.group, Epoch: 1, Reason: "test", Now: 1})
 	noErr(t, err)
-	g, err := owner.store.Resync(t.Context(), src.group)
+	g, err := owner.store.Resync(t.Context(), src.group, "")
 	noErr(t, err)
 	if err := checkDocuments(owner.store.catalog, &g); err != nil {
 		t.Errorf("after a resync: %v", err)

@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/history"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // hideReread hides the points that would show later writes because the delta has blocks that were
@@ -41,7 +42,7 @@ func (in *ingest) recordBookmarks(ctx context.Context, it *item) error {
 // times of the writes, so a backlog after an outage is not a flood.
 const marksAtOnce = 1024
 
-func (in *ingest) marksIn(it *item) (out []catalog.Bookmark) {
+func (in *ingest) marksIn(it *item) (out []timeline.Bookmark) {
 	flood := 0
 	for i := range it.d.Entries {
 		e := &it.d.Entries[i]
@@ -58,7 +59,7 @@ func (in *ingest) marksIn(it *item) (out []catalog.Bookmark) {
 			in.logger.Warn("cannot decode a bookmark; its recovery point is kept without a name", "group", it.st.group, "lsn", e.LSN, "err", err)
 			continue
 		}
-		out = append(out, catalog.Bookmark{Position: redoubt.Position{Epoch: it.d.Epoch, LSN: e.LSN},
+		out = append(out, timeline.Bookmark{Position: redoubt.Position{Epoch: it.d.Epoch, LSN: e.LSN},
 			Time: at, Bookmark: b})
 	}
 	if flood > 0 {

@@ -44,7 +44,7 @@ func TestHoldOfAnUnprotectedGroup(t *testing.T) {
 	clk.set(day1())
 	f := newFeed(t, newSiteAt(t, 3, clk.now), clk, seeded.Rand(t))
 	f.baseline()
-	_, err := f.owner.node.Propose(t.Context(), catalog.SetPin{Group: f.group, Pin: catalog.Pin{Name: "audit", Kind: catalog.PinHold, Position: f.position(redoubt.LSN(len(f.all))), Until: clk.now().Add(24 * time.Hour).UnixNano()}})
+	_, err := f.owner.node.Propose(t.Context(), catalog.SetPin{Group: f.group, Pin: timeline.Pin{Name: "audit", Kind: timeline.PinHold, Position: f.position(redoubt.LSN(len(f.all))), Until: clk.now().Add(24 * time.Hour).UnixNano()}})
 	noErr(t, err)
 	operate := func(op catalog.Operation) error {
 		_, err := f.owner.store.Operate(t.Context(), f.group, op, "operator/ann", "")

@@ -55,7 +55,7 @@ func TestSourceOfALaterEpoch(t *testing.T) {
 		t.Fatalf("%s, %s is stored", g.State, g.Committed)
 	}
 	src.checkAll(4)
-	_, err := s.nodes[1].store.Resync(t.Context(), src.group)
+	_, err := s.nodes[1].store.Resync(t.Context(), src.group, "")
 	noErr(t, err)
 	if w, err := src.greet(func(*ship.Hello) {}); err != nil || w.Epoch != 7 || w.Compare != (redoubt.Position{Epoch: 6, LSN: at}) {
 		t.Errorf("%+v, %v", w, err)

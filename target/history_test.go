@@ -13,7 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/ship"
-	"github.com/redoubt-dr/redoubt/target/retention"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // clock is a clock that tests set.
@@ -157,12 +157,12 @@ func (f *feed) baseline() {
 }
 
 // points are all points that there ever were.
-func (f *feed) points() retention.List {
+func (f *feed) points() timeline.List {
 	g, _ := f.owner.node.Catalog().Group(f.group)
-	var out retention.List
+	var out timeline.List
 	for i, w := range f.all {
 		if l := redoubt.LSN(i + 1); l >= g.Baseline {
-			out = append(out, retention.Point{Position: f.position(l), Time: w.time})
+			out = append(out, timeline.Point{Position: f.position(l), Time: w.time})
 		}
 	}
 	return out
@@ -264,7 +264,7 @@ func (f *feed) logBytes() (logs, index int64) {
 	return logs, index
 }
 
-func (f *feed) policy(p catalog.Policy) {
+func (f *feed) policy(p timeline.Policy) {
 	f.t.Helper()
 	_, err := f.owner.node.Propose(f.t.Context(), catalog.SetPolicy{Group: f.group, Policy: p})
 	noErr(f.t, err)

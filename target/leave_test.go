@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/shards"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // comer is a disk beside the feed's own, which joins and leaves.
@@ -143,7 +144,7 @@ func TestSpaceOfARemovedDisk(t *testing.T) {
 	scratch := newComer(2, "scratch")
 	scratch.join = 1
 	f := newFeed(t, s, c, seeded.Rand(t), scratch.Disk)
-	p, err := catalog.ParsePolicy("every=2m,1s=20m,1m=2h,bookmarks=3h")
+	p, err := timeline.ParsePolicy("every=2m,1s=20m,1m=2h,bookmarks=3h")
 	noErr(t, err)
 	f.policy(p)
 	f.fill(scratch, redoubt.KindCopy, feedBlocks/4, true)
@@ -160,7 +161,7 @@ func TestSpaceOfARemovedDisk(t *testing.T) {
 		retain()
 	}
 	audit := redoubt.LSN(len(f.all) - 3)
-	_, err = f.owner.node.Propose(t.Context(), catalog.SetPin{Group: f.group, Pin: catalog.Pin{Name: "audit", Kind: catalog.PinHold, Position: f.position(audit), Until: c.now().Add(4 * time.Hour).UnixNano()}})
+	_, err = f.owner.node.Propose(t.Context(), catalog.SetPin{Group: f.group, Pin: timeline.Pin{Name: "audit", Kind: timeline.PinHold, Position: f.position(audit), Until: c.now().Add(4 * time.Hour).UnixNano()}})
 	noErr(t, err)
 	scratch.left = f.shape(scratch, redoubt.KindLeave)
 	again := newComer(3, "scratch")

@@ -21,7 +21,7 @@ func TestLockedPointsSurvivePruning(t *testing.T) {
 	}
 	f.synced()
 	node, thinner := f.owner.node, f.owner.store.Retention()
-	f.policy(catalog.Policy{Every: time.Hour})
+	f.policy(timeline.Policy{Every: time.Hour})
 	short, err := node.Catalog().PreviewLock(catalog.SetLock{Group: f.group, Period: time.Hour})
 	noErr(t, err)
 	long, err := node.Catalog().PreviewLock(catalog.SetLock{Group: f.group, Period: 10 * time.Hour})
@@ -37,7 +37,7 @@ func TestLockedPointsSurvivePruning(t *testing.T) {
 	_, err = node.Propose(t.Context(), catalog.SetLock{Group: f.group, Period: 10 * time.Hour})
 	noErr(t, err)
 	lock, _ := node.Catalog().Lock(f.group)
-	f.policy(catalog.Policy{Every: time.Second})
+	f.policy(timeline.Policy{Every: time.Second})
 	c.add(365 * timeline.Day)
 	f.burst(16, 200*time.Millisecond)
 	_, err = thinner.ConfirmClock(t.Context(), f.group)

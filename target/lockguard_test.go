@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/target/segment"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // lockedFeed is a feed whose group has two hours of history and a firm lock that all nodes have recorded.
@@ -32,7 +33,7 @@ func newLockedFeed(t *testing.T, nodes int, set ...func(*Options)) *lockedFeed {
 			o.OnLockViolation = func(redoubt.GroupID, error) { f.violations.Add(1) }
 		}}, nodes)
 	f.feed = newFeed(t, s, c, seeded.Rand(t))
-	p, err := catalog.ParsePolicy("every=2m,1h=12h")
+	p, err := timeline.ParsePolicy("every=2m,1h=12h")
 	noErr(t, err)
 	f.policy(p)
 	f.baseline()
@@ -248,7 +249,7 @@ func TestUncommittedShardOfAPrunedSegmentIsNoViolation(t *testing.T) {
 	f := newLockedFeed(t, 3, withoutCompaction)
 	h := f.node(false)
 	g, _ := h.node.Catalog().Group(f.group)
-	f.must(catalog.SetPin{Group: g.ID, Pin: catalog.Pin{Name: "first", Kind: catalog.PinHold, Position: f.position(g.Baseline), Until: f.c.now().Add(time.Hour).UnixNano()}})
+	f.must(catalog.SetPin{Group: g.ID, Pin: timeline.Pin{Name: "first", Kind: timeline.PinHold, Position: f.position(g.Baseline), Until: f.c.now().Add(time.Hour).UnixNano()}})
 	noErr(t, f.owner.store.Retention().Retain(t.Context(), g.ID))
 	f.synced()
 	gone := slices.IndexFunc(h.node.Catalog().Segments(g.ID, 1, 0, 100), func(sg catalog.Segment) bool { return sg.Gone() })

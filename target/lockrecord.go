@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/jsonfile"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/target/segment"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 var lockFormat = jsonfile.Format{Name: "redoubt-locks", Version: 1}
@@ -155,7 +156,7 @@ func (m *lockMemory) contradicts(id segment.ID) error {
 		case g.UUID != id.UUID || g.Lineage[0].Epoch != r.First:
 			why = "the catalog has deleted the group's recovery points before their lock ended"
 		case l.Firm < r.Firm:
-			why = "the catalog no longer has the group's lock of " + catalog.FormatSpan(r.Firm)
+			why = "the catalog no longer has the group's lock of " + timeline.FormatSpan(r.Firm)
 		case m.clockIsFast():
 			why = "the catalog's lock clock has advanced faster than real time"
 		default:

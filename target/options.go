@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // Options of a Store. Node, Dir, FS, RPC and Pool are required.
@@ -59,14 +60,14 @@ type Options struct {
 	OrphanGrace  time.Duration // how long a shard is kept that no manifest will name; default 1 h
 	RetainEvery  time.Duration // interval at which a group's history is thinned; default 1 min; negative: by calls of Retain only
 	RegionBytes  int64         // the smallest range of a disk that compaction merges at once; default 128 MiB; negative: no compaction
-	// Policy is that of groups that have none of their own; nil: catalog.DefaultPolicy.
-	Policy *catalog.Policy
+	// Policy is that of groups that have none of their own; nil: timeline.DefaultPolicy.
+	Policy *timeline.Policy
 	Free   func(dir string) (uint64, error) // free bytes of a file system; default statfs
 
 	Quota int64 // bytes that all groups of one source may have on all nodes; 0: no bound but the nodes' room
 
 	// Allotted returns what site policies give a group in place of Policy; nil, and a nil result: nothing.
-	Allotted func(*catalog.Catalog, *catalog.Group) (*catalog.Policy, error)
+	Allotted func(*catalog.Catalog, *catalog.Group) (*timeline.Policy, error)
 
 	// OnLockViolation may be nil. It is called when this node keeps data of a locked group that the
 	// catalog wants freed, at most once an hour for each group. The group is empty if this node's own

@@ -29,7 +29,7 @@ func agedOn(s *site, c *clock, seed uint64) *feed {
 	t := s.t
 	t.Helper()
 	f := newFeed(t, s, c, seeded.By(seed))
-	p, err := catalog.ParsePolicy("every=2m,1s=20m,1m=1h,1h=3h,bookmarks=1h")
+	p, err := timeline.ParsePolicy("every=2m,1s=20m,1m=1h,1h=3h,bookmarks=1h")
 	noErr(t, err)
 	f.policy(p)
 	f.baseline()
@@ -315,7 +315,7 @@ func TestPreviewNamesAllPinsAndBoundsWhatIsFreed(t *testing.T) {
 	}
 	pins := map[string]redoubt.LSN{"oldest": points[0], "same": points[0], "tier": points[2], "young": points[len(points)-2]}
 	for name, l := range pins {
-		_, err := f.owner.node.Propose(t.Context(), catalog.SetPin{Group: f.group, Pin: catalog.Pin{Name: name, Kind: catalog.PinOperator, Position: f.position(l), Time: f.all[l-1].time}})
+		_, err := f.owner.node.Propose(t.Context(), catalog.SetPin{Group: f.group, Pin: timeline.Pin{Name: name, Kind: timeline.PinOperator, Position: f.position(l), Time: f.all[l-1].time}})
 		noErr(t, err)
 	}
 	p, err := f.owner.store.Retention().Preview(t.Context(), f.group, nil)
@@ -338,7 +338,7 @@ func TestBranchEndsAtItsNewestPoint(t *testing.T) {
 	fork := redoubt.LSN(len(f.all))
 	f.age(2)
 	pinned := f.position(fork + 5)
-	_, err := f.owner.node.Propose(t.Context(), catalog.SetPin{Group: f.group, Pin: catalog.Pin{Name: "p", Kind: catalog.PinOperator, Position: pinned, Time: f.all[pinned.LSN-1].time}})
+	_, err := f.owner.node.Propose(t.Context(), catalog.SetPin{Group: f.group, Pin: timeline.Pin{Name: "p", Kind: timeline.PinOperator, Position: pinned, Time: f.all[pinned.LSN-1].time}})
 	noErr(t, err)
 	n := f.promoted(fork)
 	n.age(24)

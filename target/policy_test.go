@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 	"github.com/redoubt-dr/redoubt/ship"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // Whoever changes a policy, to a more generous or a stricter one, loses no point
@@ -78,9 +78,9 @@ func TestPolicyChanges(t *testing.T) {
 	}
 }
 
-func parsed(t *testing.T, s string) catalog.Policy {
+func parsed(t *testing.T, s string) timeline.Policy {
 	t.Helper()
-	p, err := catalog.ParsePolicy(s)
+	p, err := timeline.ParsePolicy(s)
 	noErr(t, err)
 	return p
 }

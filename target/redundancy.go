@@ -70,11 +70,8 @@ func whole(sg *catalog.Segment) bool { return bits.OnesCount64(sg.Stored) >= int
 // Whole implements what ship.Stream may have.
 func (st *stream) Whole() redoubt.LSN { return st.whole.upTo() }
 
-// Redundancy says how well a group's history is stored, over all epochs.
-type Redundancy = catalog.Redundancy
-
-// Redundancy returns what the catalog has counted.
-func (s *Store) Redundancy(id redoubt.GroupID) (r Redundancy, err error) {
+// Redundancy returns how well a group's history is stored, over all epochs.
+func (s *Store) Redundancy(id redoubt.GroupID) (r catalog.Redundancy, err error) {
 	if _, err := s.group(id); err != nil {
 		return r, err
 	}

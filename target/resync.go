@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/ship"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // lostIdentity reports whether h comes from the group's own host, which has lost the group's UUID,
@@ -96,9 +97,9 @@ func (c *handshake) checkJournal(ctx context.Context, w *ship.Welcome) error {
 // anything was stored. Cancelling returns the group to Resyncing, but in an epoch without a gap.
 func resyncInterrupted(c *catalog.Catalog, g *catalog.Group) bool {
 	// A gap's end is known before the last writes within it have arrived.
-	unfinished := func(gap catalog.Gap) bool {
+	unfinished := func(gap timeline.Gap) bool {
 		awaitsWrites := gap.Open() || gap.Whole > g.Committed.LSN
-		return gap.Epoch == g.Epoch && gap.Cause != catalog.GapReread && awaitsWrites
+		return gap.Epoch == g.Epoch && gap.Cause != timeline.GapReread && awaitsWrites
 	}
 	return g.State == catalog.StateResyncing && !copiesAgain(c, g) && !slices.ContainsFunc(c.Gaps(g.ID), unfinished)
 }
@@ -130,7 +131,7 @@ func copiesAgain(c *catalog.Catalog, g *catalog.Group) bool {
 		return st.Anew == g.Epoch
 	}
 	// Standing.Gap stays set if a failover has abandoned the copy, so this epoch must be hidden too.
-	hidden := func(t catalog.Track) bool { return t.Epoch == g.Epoch && t.Horizon > g.Committed.LSN }
+	hidden := func(t timeline.Track) bool { return t.Epoch == g.Epoch && t.Horizon > g.Committed.LSN }
 	return st.Gap && slices.ContainsFunc(c.Retention(g.ID).Tracks, hidden)
 }
 
@@ -157,7 +158,7 @@ func resyncFrom(c *catalog.Catalog, g *catalog.Group) redoubt.Position {
 	gap, open := c.OpenGapOf(g.ID, g.Epoch)
 	f, ok := g.Lineage.Find(g.Epoch)
 	opensEpoch := open && ok && gap.After == f.At
-	if !opensEpoch || gap.Cause != catalog.GapResync {
+	if !opensEpoch || gap.Cause != timeline.GapResync {
 		return redoubt.Position{}
 	}
 	return redoubt.Position{Epoch: f.Parent, LSN: f.At}
@@ -171,7 +172,7 @@ func (s *sink) openGap(ctx context.Context, g *catalog.Group, givenUp redoubt.LS
 		return open, nil
 	}
 	err := s.propose(ctx, catalog.OpenGap{Group: g.ID, Epoch: g.Epoch, OwnerTerm: g.OwnerTerm, After: g.Committed.LSN,
-		Cause: catalog.GapOverflow, Now: s.now().UnixNano()})
+		Cause: timeline.GapOverflow, Now: s.now().UnixNano()})
 	if err != nil {
 		return false, err
 	}
@@ -186,13 +187,8 @@ type resyncer struct {
 }
 
 // Resync begins an epoch in which the group's host sends the blocks that differ from the committed
-// ones. It is refused while two hosts use the same identity: see ResyncWith.
-func (r *resyncer) Resync(ctx context.Context, id redoubt.GroupID) (catalog.Group, error) {
-	return r.ResyncWith(ctx, id, "")
-}
-
-// ResyncWith is Resync with the host that has this address or incarnation. "" means the only host.
-func (r *resyncer) ResyncWith(ctx context.Context, id redoubt.GroupID, host string) (catalog.Group, error) {
+// ones. If two hosts use the same identity, host must give the address or incarnation of one of them.
+func (r *resyncer) Resync(ctx context.Context, id redoubt.GroupID, host string) (catalog.Group, error) {
 	g, err := r.history.CurrentGroup(ctx, id)
 	if err != nil {
 		return g, err

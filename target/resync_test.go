@@ -8,6 +8,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 	"github.com/redoubt-dr/redoubt/ship"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // A catch-up ends only after the writes that were made while it read the disks. A host that
@@ -18,7 +19,7 @@ func TestReconnectAtTheEndOfACatchUp(t *testing.T) {
 	f := newFeed(t, newSiteAt(t, 3, clk.now), clk, seeded.Rand(t))
 	f.baseline()
 	g, _ := f.owner.node.Catalog().Group(f.group)
-	_, err := f.owner.node.Propose(t.Context(), catalog.OpenGap{Group: g.ID, Epoch: 1, OwnerTerm: g.OwnerTerm, After: g.Committed.LSN, Cause: catalog.GapOverflow})
+	_, err := f.owner.node.Propose(t.Context(), catalog.OpenGap{Group: g.ID, Epoch: 1, OwnerTerm: g.OwnerTerm, After: g.Committed.LSN, Cause: timeline.GapOverflow})
 	noErr(t, err)
 
 	const later = 3

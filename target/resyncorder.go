@@ -5,6 +5,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/ship"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // What an order to copy the disks covers
@@ -60,7 +61,7 @@ func (c *handshake) unseenRestore() string {
 		return h.Life.ID == id || slices.ContainsFunc(h.Life.Before, func(p ship.PastLife) bool { return p.ID == id })
 	}
 	gap, open := c.catalog.OpenGapOf(g.ID, l.Epoch)
-	resyncing := open && gap.Cause == catalog.GapResync
+	resyncing := open && gap.Cause == timeline.GapResync
 	chosenByOrder := resyncing && (l.Addr == "" || len(l.Others) > 0) // see chooseHost
 	if descendsFrom(l.Lost) || chosenByOrder && descendsFrom(l.Life) {
 		return ""

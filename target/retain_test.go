@@ -13,8 +13,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
-	"github.com/redoubt-dr/redoubt/target/retention"
 	"github.com/redoubt-dr/redoubt/target/thin"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // A day of writes: what is kept is what the pure function says of all points
@@ -25,9 +25,9 @@ func TestDayOfHistory(t *testing.T) {
 		t.Skip("not applicable: simulating a day takes too long for -short")
 	}
 	hours, bursts := number("REDOUBT_HISTORY_HOURS", 24), number("REDOUBT_HISTORY_BURSTS", 12)
-	quick, err := catalog.ParsePolicy("every=2m,1s=20m,1m=2h,1h=12h,bookmarks=3h")
+	quick, err := timeline.ParsePolicy("every=2m,1s=20m,1m=2h,1h=12h,bookmarks=3h")
 	noErr(t, err)
-	for name, p := range map[string]catalog.Policy{"default": catalog.DefaultPolicy(), "quick": quick} {
+	for name, p := range map[string]timeline.Policy{"default": timeline.DefaultPolicy(), "quick": quick} {
 		t.Run(name, func(t *testing.T) {
 			rng := seeded.Rand(t)
 			c := &clock{}
@@ -48,7 +48,7 @@ func TestDayOfHistory(t *testing.T) {
 					f.burst(16+rng.IntN(8), 200*time.Millisecond, extra...)
 					if h == 1 && b == 0 {
 						hold = redoubt.LSN(len(f.all) - 7) // in the middle of a second
-						_, err := f.owner.node.Propose(t.Context(), catalog.SetPin{Group: f.group, Pin: catalog.Pin{Name: "audit", Kind: catalog.PinHold,
+						_, err := f.owner.node.Propose(t.Context(), catalog.SetPin{Group: f.group, Pin: timeline.Pin{Name: "audit", Kind: timeline.PinHold,
 							Position: f.position(hold), Until: c.now().Add(1000 * time.Hour).UnixNano()}})
 						noErr(t, err)
 					}
@@ -87,19 +87,19 @@ func TestDayOfHistory(t *testing.T) {
 }
 
 // compare holds the catalog against the pure function.
-func (f *feed) compare(p catalog.Policy, hold redoubt.LSN) {
+func (f *feed) compare(p timeline.Policy, hold redoubt.LSN) {
 	f.t.Helper()
 	r := f.owner.node.Catalog().Retention(f.group)
-	in := retention.Input{Policy: p, Path: f.points(), Now: r.Clock}
+	in := timeline.Review{Policy: p, Path: f.points(), Now: r.Clock}
 	if hold != 0 {
-		in.Pinned = []retention.Pinned{{Point: retention.Point{Position: f.position(hold), Time: f.all[hold-1].time}, Reason: "hold"}}
+		in.Pinned = []timeline.Pinned{{Point: timeline.Point{Position: f.position(hold), Time: f.all[hold-1].time}, Reason: "hold"}}
 	}
 	for _, m := range r.Marks {
 		if r.Clock-m.Time < int64(p.Bookmarks) {
-			in.Pinned = append(in.Pinned, retention.Pinned{Point: retention.Point{Position: m.Position, Time: m.Time}, Reason: "bookmark"})
+			in.Pinned = append(in.Pinned, timeline.Pinned{Point: timeline.Point{Position: m.Position, Time: m.Time}, Reason: "bookmark"})
 		}
 	}
-	d, err := retention.Decide(in)
+	d, err := in.Decide()
 	noErr(f.t, err)
 	want := map[redoubt.LSN]bool{}
 	for _, k := range d.Keep {
@@ -136,7 +136,7 @@ func TestPruningKeepsThePointsThatATakeoverMayNeed(t *testing.T) {
 	c := &clock{}
 	c.set(day1())
 	f := newFeed(t, newSiteAt(t, 3, c.now), c, seeded.Rand(t))
-	f.policy(catalog.Policy{Every: time.Second})
+	f.policy(timeline.Policy{Every: time.Second})
 	f.baseline()
 	f.burst(20, time.Second)
 	c.add(time.Minute)
@@ -193,7 +193,7 @@ func TestFailoverIsNoFaultOfPruning(t *testing.T) {
 	c := &clock{}
 	c.set(day1())
 	f := newFeed(t, newSiteAt(t, 1, c.now), c, seeded.Rand(t))
-	f.policy(catalog.Policy{Every: time.Second})
+	f.policy(timeline.Policy{Every: time.Second})
 	f.baseline()
 	f.burst(20, time.Second)
 	c.add(time.Minute)

@@ -37,7 +37,7 @@ import (
 //   - Only an answer to a Welcome that was sent after the claim proves that a host is alive.
 //     Heartbeats and deltas do not: they can arrive long after their sender has died.
 //   - The incarnation that has the stream keeps it for as long as it answers.
-//   - A second host and its descendants stay refused until an operator chooses one (ResyncWith).
+//   - A second host and its descendants stay refused until an operator chooses one (Resync).
 //   - If the accepted incarnation returns, the mismatch that a Lost one caused is withdrawn.
 //   - Relays may still deliver for the accepted incarnation. Their stream is stopped, and the
 //     newcomer is classified again, before it takes over.

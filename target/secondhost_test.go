@@ -178,11 +178,11 @@ func TestResyncAsksWhichOne(t *testing.T) {
 	s.eventually("the copy to be refused", func() bool { return errors.Is(clone.send.Status().LastError, redoubt.ErrDenied) })
 	store := s.nodes[1].store
 	for host, want := range map[string]error{"": redoubt.ErrState, "10.9.9.9": redoubt.ErrNotFound, "127.0.0.1": redoubt.ErrInvalid} {
-		if _, err := store.ResyncWith(t.Context(), src.group, host); !errors.Is(err, want) || redoubt.Hint(err) == "" {
+		if _, err := store.Resync(t.Context(), src.group, host); !errors.Is(err, want) || redoubt.Hint(err) == "" {
 			t.Errorf("with %q: %v", host, err)
 		}
 	}
-	g, err := store.ResyncWith(t.Context(), src.group, "b")
+	g, err := store.Resync(t.Context(), src.group, "b")
 	noErr(t, err)
 	if w, err := clone.greet(func(*ship.Hello) {}); err != nil || w.Compare.IsZero() || w.Epoch != g.Epoch {
 		t.Errorf("the chosen one: %+v, %v", w, err)

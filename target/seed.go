@@ -96,7 +96,7 @@ func (s *seeder) ImportSeed(ctx context.Context, p SeedPart) (stored uint64, ove
 	}
 	if p.Last {
 		st.Close()
-		_, err = s.resyncer.Resync(ctx, g.ID)
+		_, err = s.resyncer.Resync(ctx, g.ID, "")
 	}
 	return stored, p.Last, err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // committer is the site's cluster in this process, without stores: it commits
@@ -71,7 +72,7 @@ func openCatalog(ctx context.Context, s *site.Site, h *history) (c *committer, e
 	}
 	c.term = g.OwnerTerm
 	// Every write is kept, or the history would be thinned while it is measured.
-	_, err = c.nodes[0].Propose(ctx, catalog.SetPolicy{Group: group, Policy: catalog.Policy{Every: 10 * 365 * 24 * time.Hour}})
+	_, err = c.nodes[0].Propose(ctx, catalog.SetPolicy{Group: group, Policy: timeline.Policy{Every: 10 * 365 * 24 * time.Hour}})
 	return c, err
 }
 

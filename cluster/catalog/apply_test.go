@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 func apply(t *testing.T, s *state, id ClientID, serial, floor uint64, c Command) (any, error) {
@@ -162,9 +163,9 @@ func FuzzDecodeCommand(f *testing.F) {
 	for _, c := range []Command{PutNode{Node: NodeInfo{ID: "n", Addr: "a:1", Instance: "i"}}, createG("g"), RenewGroup(createG("g")), ForgetSets{}, UpdateGroup{Group: "g"},
 		batch(g, seg(g, 2, 11, 12)), ShardsStored{Node: "n1", Shards: []ShardRef{{Group: "g"}}}, SetOwner{Group: "g", Node: "n1"},
 		carryOut(g, OpUnplannedFailover), carryOut(g, OpCommit), carryOut(g, OpCancel), carryOut(g, OpReverseReplicate),
-		carryOut(g, OpPause), EraseDone{Group: "g", UUID: "uuid-g", Erased: 2, Node: "n1"}, carryOut(g, OpUnprotect), ChangeDisks{Group: "g", OwnerTerm: 1, Events: []DiskEvent{{1, 11, redoubt.Disk{ID: 7, Name: "more", Size: 1 << 20}}}}, NoteDisks{Group: "g", OwnerTerm: 1, Events: []DiskEvent{{1, 11, redoubt.Disk{ID: 1, Size: 2 << 30}}}}, RecordReceipt{Group: "g"}, SetPolicy{Group: "g", Policy: DefaultPolicy()}, AdvanceClock{Group: "g", To: 9000},
-		SetPin{Group: "g", Pin: Pin{Name: "p", Kind: PinHold, Position: redoubt.Position{Epoch: 1, LSN: 6}, Until: 1}}, RemovePin{Group: "g", Name: "p"},
-		AddMarks{Group: "g", Marks: []Bookmark{{Position: redoubt.Position{Epoch: 1, LSN: 6}, Time: 5, Bookmark: redoubt.Bookmark{Name: "b", App: true, Set: redoubt.SetID{1}}}}},
+		carryOut(g, OpPause), EraseDone{Group: "g", UUID: "uuid-g", Erased: 2, Node: "n1"}, carryOut(g, OpUnprotect), ChangeDisks{Group: "g", OwnerTerm: 1, Events: []DiskEvent{{1, 11, redoubt.Disk{ID: 7, Name: "more", Size: 1 << 20}}}}, NoteDisks{Group: "g", OwnerTerm: 1, Events: []DiskEvent{{1, 11, redoubt.Disk{ID: 1, Size: 2 << 30}}}}, RecordReceipt{Group: "g"}, SetPolicy{Group: "g", Policy: timeline.DefaultPolicy()}, AdvanceClock{Group: "g", To: 9000},
+		SetPin{Group: "g", Pin: timeline.Pin{Name: "p", Kind: timeline.PinHold, Position: redoubt.Position{Epoch: 1, LSN: 6}, Until: 1}}, RemovePin{Group: "g", Name: "p"},
+		AddMarks{Group: "g", Marks: []timeline.Bookmark{{Position: redoubt.Position{Epoch: 1, LSN: 6}, Time: 5, Bookmark: redoubt.Bookmark{Name: "b", App: true, Set: redoubt.SetID{1}}}}},
 		PutCheck{Group: "g", Check: Check{ID: "c", Position: redoubt.Position{Epoch: 1, LSN: 6}, Time: 5, Script: "e2fsck", Node: "n1", Passed: true, RTO: 7, Receipt: []byte("{}")}},
 		CommitSet{Set{ID: redoubt.SetID{1}, Name: "b", Time: 5, Barrier: 7, Members: []SetMember{{"g", redoubt.Position{Epoch: 1, LSN: 6}}}}},
 		rightPlan(m, m.aged("old")), AdvancePlan{Group: "old", OwnerTerm: 1, ID: 1, Open: []OpenPoint{{redoubt.Position{Epoch: 1, LSN: 6}, 1}}},
@@ -183,7 +184,7 @@ func FuzzDecodeCommand(f *testing.F) {
 		SetLives{Group: "g", Lives: Lives{Life: "a", Epoch: 1, Addr: "10.0.0.1", Lost: "b", Others: []OtherLife{{"c", "10.0.0.2", 5, 6}}}, Resync: 2, Now: 7}, FollowEpoch{Group: "g", Epoch: 1, Source: 3, Reason: "why", Now: 7}, ForgetGroup{Group: "g", UUID: "uuid-g"},
 		PutDocuments{[]Document{{"host", "h", 0, []byte("{}")}}},
 		SetLock{Group: "old", Period: time.Hour, By: "b"}, WithdrawLock{Group: "g"}, SetLockSettings{DefaultLockSettings()}, TickLockClock{Node: "n2", Waited: time.Minute},
-		OpenGap{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, After: g.Committed.LSN, Cause: GapOverflow, Now: 5},
+		OpenGap{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, After: g.Committed.LSN, Cause: timeline.GapOverflow, Now: 5},
 		HidePoints{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, After: 11, Whole: 20, Since: 4, Now: 5}, RevealEpoch{Group: "g", Epoch: 1},
 		InviteNode{ID: "n4"}, AnnounceNode{Node: NodeInfo{ID: "n4", Addr: "a:1", Instance: "i"}, Domain: "d"}, ActivateNode{ID: "n4"},
 		DrainNode{ID: "n1", Successor: "n2", Leave: true}, RemoveNode{ID: "n1", Force: true}, AbandonNode{ID: "n1"}, AbandonSegments{ID: "n1", Max: 2}, NameCluster{ID: "c1"}, NoteSectors{Group: "g", Sectors: Sectors{1: 4096}},

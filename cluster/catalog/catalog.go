@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // Catalog is the node's own copy of what the cluster agreed on. It is read
@@ -173,7 +174,7 @@ func (c *Catalog) FindSegment(id redoubt.GroupID, e redoubt.Epoch, lsn redoubt.L
 func (c *Catalog) FindTime(id redoubt.GroupID, e redoubt.Epoch, unixNano int64) (Segment, bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	sg, ok := c.s.lookup(id, e, func(h *history) (uint64, bool) { return h.findTime(unixNano) }, func(k Kept) bool { return k.Time > unixNano })
+	sg, ok := c.s.lookup(id, e, func(h *history) (uint64, bool) { return h.findTime(unixNano) }, func(k timeline.Kept) bool { return k.Time > unixNano })
 	if ok && sg.FirstTime > unixNano { // A kept point has exactly that time.
 		return c.s.findSegment(id, e, sg.First-1)
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // OpenGap says that what the writer ships from here on is no longer every
@@ -18,7 +19,7 @@ type OpenGap struct {
 	Epoch     redoubt.Epoch
 	OwnerTerm uint64
 	After     redoubt.LSN // what is committed
-	Cause     GapCause
+	Cause     timeline.GapCause
 	Now       int64
 }
 
@@ -34,7 +35,7 @@ func (c *OpenGap) code(cd *coder) {
 }
 
 func (c OpenGap) check() error {
-	if c.Epoch == 0 || c.Cause != GapOverflow && c.Cause != GapResync {
+	if c.Epoch == 0 || c.Cause != timeline.GapOverflow && c.Cause != timeline.GapResync {
 		return invalid("open gap of group", string(c.Group), "bad epoch or cause")
 	}
 	return redoubt.ValidName("group", string(c.Group))
@@ -55,7 +56,7 @@ func (c OpenGap) apply(s *state) (any, error) {
 	case c.After != g.Committed.LSN:
 		return nil, fail(op, string(g.ID), fmt.Errorf("after LSN %d, what is committed ends at %d: %w", c.After, g.Committed.LSN, redoubt.ErrGap), "")
 	}
-	s.addGap(g.ID, Gap{Epoch: c.Epoch, After: c.After, Since: g.CommittedTime, Opened: c.Now, Cause: c.Cause})
+	s.addGap(g.ID, timeline.Gap{Epoch: c.Epoch, After: c.After, Since: g.CommittedTime, Opened: c.Now, Cause: c.Cause})
 	n := *g
 	n.catchUp(StateProtected, StateResyncing)
 	return s.put(&n), nil
@@ -72,9 +73,9 @@ func (g *Group) catchUp(from, to State) {
 	}
 }
 
-func (cd *coder) gaps(gaps *[]Gap) {
-	var last Gap
-	list(cd, gaps, maxLineage, "number of gaps", func(g *Gap) {
+func (cd *coder) gaps(gaps *[]timeline.Gap) {
+	var last timeline.Gap
+	list(cd, gaps, maxLineage, "number of gaps", func(g *timeline.Gap) {
 		cd.epoch(&g.Epoch)
 		cd.lsn(&g.After)
 		cd.lsn(&g.Whole)
@@ -90,11 +91,11 @@ func (cd *coder) gaps(gaps *[]Gap) {
 }
 
 // gapMayFollow reports whether g is valid after last, which is zero before the first gap.
-func gapMayFollow(g, last Gap) bool {
+func gapMayFollow(g, last timeline.Gap) bool {
 	wellFormed := g.Epoch != 0 && (g.Whole == 0 || g.Whole > g.After)
 	if g.Epoch != last.Epoch {
 		return wellFormed && g.Epoch > last.Epoch
 	}
-	notInOpenGap := !last.Open() || g.Cause == GapReread
+	notInOpenGap := !last.Open() || g.Cause == timeline.GapReread
 	return wellFormed && g.After >= last.After && notInOpenGap
 }

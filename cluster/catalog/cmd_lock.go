@@ -74,15 +74,15 @@ func (c SetLock) result(s *state) (*Lock, error) {
 	grown := l.grow(s.retention(g.ID).Policy.LockTiers(c.Period, site.Interval))
 	switch {
 	case c.Period < old.Firm:
-		return refuse(redoubt.ErrState, "a lock can only grow", "it is locked for %s", FormatSpan(old.Period))
+		return refuse(redoubt.ErrState, "a lock can only grow", "it is locked for %s", timeline.FormatSpan(old.Period))
 	case c.Period < old.Period:
-		return refuse(redoubt.ErrState, "withdraw the lock while its grace period lasts: redoubt retention unlock "+string(g.ID), "it is locked for %s", FormatSpan(old.Period))
+		return refuse(redoubt.ErrState, "withdraw the lock while its grace period lasts: redoubt retention unlock "+string(g.ID), "it is locked for %s", timeline.FormatSpan(old.Period))
 	case !grown:
 		return old, nil
 	case c.Period > site.Max:
-		return refuse(redoubt.ErrInvalid, "choose a shorter period, or raise the maximum with redoubt retention lock-settings", "the site allows locks of at most %s", FormatSpan(site.Max))
+		return refuse(redoubt.ErrInvalid, "choose a shorter period, or raise the maximum with redoubt retention lock-settings", "the site allows locks of at most %s", timeline.FormatSpan(site.Max))
 	case c.Period < site.Interval:
-		return refuse(redoubt.ErrInvalid, "choose a longer period", "the site locks one point every %s", FormatSpan(site.Interval))
+		return refuse(redoubt.ErrInvalid, "choose a longer period", "the site locks one point every %s", timeline.FormatSpan(site.Interval))
 	case l.capacity() > MaxLockedPoints || len(l.Tiers) > maxLockTiers:
 		return refuse(redoubt.ErrInvalid, "choose a shorter period, or a retention policy that keeps fewer points",
 			"the lock would have %d points in %d tiers, and the limits are %d and %d", l.capacity(), len(l.Tiers), MaxLockedPoints, maxLockTiers)
@@ -163,7 +163,7 @@ func (c WithdrawLock) apply(s *state) (any, error) {
 		return nil, fail(op, string(c.Group), fmt.Errorf("the group has no lock: %w", redoubt.ErrNotFound), "")
 	case !old.InGrace():
 		return nil, fail(op, string(c.Group), fmt.Errorf("the lock's grace period has ended: %w", redoubt.ErrState),
-			"no one can remove the lock; its last points expire when the group has been unprotected for "+FormatSpan(old.Period))
+			"no one can remove the lock; its last points expire when the group has been unprotected for "+timeline.FormatSpan(old.Period))
 	case old.Firm == 0:
 		s.locks.remove(c.Group)
 		return nil, nil

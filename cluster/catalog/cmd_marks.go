@@ -15,7 +15,7 @@ import (
 // bookmarks change nothing. Result: nil.
 type AddMarks struct {
 	Group redoubt.GroupID
-	Marks []Bookmark
+	Marks []timeline.Bookmark
 }
 
 func (c AddMarks) kind() kind { return kindAddMarks }
@@ -76,19 +76,19 @@ const marksSweep = 256
 
 // withoutGone takes away, now and then, the bookmarks whose points are gone, and the oldest
 // that are not locked if there are too many.
-func (s *state) withoutGone(g *Group, bs []Bookmark) []Bookmark {
+func (s *state) withoutGone(g *Group, bs []timeline.Bookmark) []timeline.Bookmark {
 	if len(bs)%marksSweep != 0 && len(bs) <= MaxBookmarks {
 		return bs
 	}
 	r := s.retention(g.ID)
-	var left []Bookmark
+	var left []timeline.Bookmark
 	for i := range bs {
 		if r.Has(g.Written(bs[i].Position)) {
 			left = append(left, bs[i])
 		}
 	}
 	excess, lock := len(left)-MaxBookmarks, cmp.Or(s.locks.of[g.ID], &Lock{})
-	return slices.DeleteFunc(left, func(b Bookmark) bool {
+	return slices.DeleteFunc(left, func(b timeline.Bookmark) bool {
 		if excess <= 0 || lock.Has(b.Position) {
 			return false
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // Operate carries out Pause, Resume, Unprotect, Protect or DeletePoints.
@@ -147,10 +148,10 @@ func (s *state) erasable(g *Group) error {
 	r := s.retention(g.ID)
 	for i := range r.Pins {
 		switch p := &r.Pins[i]; {
-		case p.Kind == PinHold && !p.Over(r.Clock):
+		case p.Kind == timeline.PinHold && !p.Over(r.Clock):
 			return fail(op, string(g.ID), fmt.Errorf("hold %s of point %s has not ended: %w", p.Name, p.Position, redoubt.ErrState),
 				"nothing ends a hold before its date; if the date is past by now: redoubt retention confirm "+string(g.ID))
-		case p.Kind == PinExport:
+		case p.Kind == timeline.PinExport:
 			return fail(op, string(g.ID), fmt.Errorf("test failover %s of point %s is open: %w", p.Name, p.Position, redoubt.ErrState),
 				"redoubt failover cleanup "+string(g.ID)+" ends it")
 		}

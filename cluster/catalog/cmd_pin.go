@@ -16,7 +16,7 @@ import (
 // another point or kind; ErrState for a hold that would end sooner.
 type SetPin struct {
 	Group redoubt.GroupID
-	Pin   Pin
+	Pin   timeline.Pin
 }
 
 func (c SetPin) kind() kind { return kindSetPin }
@@ -30,10 +30,10 @@ func (c SetPin) check() error {
 	if err := redoubt.ValidName("pin", c.Pin.Name); err != nil {
 		return err
 	}
-	if k := c.Pin.Kind; k < PinOperator || k > PinExport || c.Pin.Position.Epoch == 0 || c.Pin.Until < 0 || len(c.Pin.By) > maxAddr {
+	if k := c.Pin.Kind; k < timeline.PinOperator || k > timeline.PinExport || c.Pin.Position.Epoch == 0 || c.Pin.Until < 0 || len(c.Pin.By) > maxAddr {
 		return invalid("pin point of group", string(c.Group), "bad kind, position or end")
 	}
-	if c.Pin.Kind == PinHold && c.Pin.Until == 0 {
+	if c.Pin.Kind == timeline.PinHold && c.Pin.Until == 0 {
 		return invalid("hold point of group", string(c.Group), "a hold needs an end")
 	}
 	return nil
@@ -58,7 +58,7 @@ func (c SetPin) applyUpTo(s *state, limit int) (any, error) {
 	switch {
 	case there && (r.Pins[i].Kind != p.Kind || r.Pins[i].Position != p.Position):
 		return nil, fail(op, string(g.ID), fmt.Errorf("%s %s is of point %s: %w", r.Pins[i].Kind, p.Name, r.Pins[i].Position, redoubt.ErrExists), "choose another name")
-	case there && p.Kind == PinHold && p.Until < r.Pins[i].Until:
+	case there && p.Kind == timeline.PinHold && p.Until < r.Pins[i].Until:
 		return nil, fail(op, string(g.ID), fmt.Errorf("hold %s would end sooner: %w", p.Name, redoubt.ErrState), "the end of a hold can only be put off")
 	case there:
 		r.Pins[i].Until = p.Until
@@ -101,7 +101,7 @@ func (c RemovePin) apply(s *state) (any, error) {
 	if !there {
 		return nil, fail(op, string(g.ID), fmt.Errorf("pin %s: %w", c.Name, redoubt.ErrNotFound), "redoubt retention show names the pins")
 	}
-	if r.Pins[i].Kind == PinHold {
+	if r.Pins[i].Kind == timeline.PinHold {
 		return nil, fail(op, string(g.ID), fmt.Errorf("%s is a hold: %w", c.Name, redoubt.ErrState), "it ends by its date alone")
 	}
 	r.Pins = slices.Delete(slices.Clone(r.Pins), i, i+1)
@@ -111,7 +111,7 @@ func (c RemovePin) apply(s *state) (any, error) {
 }
 
 func (r *Retention) pin(name string) (int, bool) {
-	return slices.BinarySearchFunc(r.Pins, name, func(p Pin, n string) int { return strings.Compare(p.Name, n) })
+	return slices.BinarySearchFunc(r.Pins, name, func(p timeline.Pin, n string) int { return strings.Compare(p.Name, n) })
 }
 
 // Written returns the position of the last write that p shows: the end of the

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // KnownCommandSet numbers the commands that this program knows. Raise it with each release that
@@ -66,7 +67,7 @@ func (c RevealEpoch) apply(s *state) (any, error) {
 		return nil, err
 	}
 	r := *s.retention(g.ID)
-	r.Tracks = slices.DeleteFunc(slices.Clone(r.Tracks), func(t Track) bool { return t.Epoch == g.Epoch })
+	r.Tracks = slices.DeleteFunc(slices.Clone(r.Tracks), func(t timeline.Track) bool { return t.Epoch == g.Epoch })
 	r.Gen++
 	s.retain[g.ID] = &r
 	return nil, nil
@@ -81,7 +82,7 @@ func (c *Catalog) ProductionHidden(g *Group) bool {
 }
 
 func (s *state) productionHidden(g *Group) bool {
-	return g.Writer != SourceWriter(g.Source) && s.retention(g.ID).Track(g.Epoch).Horizon == NoPoint
+	return g.Writer != SourceWriter(g.Source) && s.retention(g.ID).Track(g.Epoch).Horizon == timeline.NoPoint
 }
 
 // FailoverPoint returns the position to promote for the point p. That is p, unless p is the start
@@ -143,10 +144,10 @@ func (c HidePoints) apply(s *state) (any, error) {
 	if err := s.refuseOverLocked(opHidePoints, g, redoubt.Position{Epoch: c.Epoch, LSN: c.After + 1}, c.Whole); err != nil {
 		return nil, err
 	}
-	gap := Gap{Epoch: c.Epoch, After: c.After, Whole: c.Whole, Since: c.Since, Until: c.Now, Opened: c.Now, Cause: GapReread}
-	var others []Gap
+	gap := timeline.Gap{Epoch: c.Epoch, After: c.After, Whole: c.Whole, Since: c.Since, Until: c.Now, Opened: c.Now, Cause: timeline.GapReread}
+	var others []timeline.Gap
 	for _, old := range s.gaps[g.ID] {
-		if overlaps := old.Epoch == gap.Epoch && old.After < gap.Whole && gap.After < old.Whole; overlaps && old.Cause == GapReread {
+		if overlaps := old.Epoch == gap.Epoch && old.After < gap.Whole && gap.After < old.Whole; overlaps && old.Cause == timeline.GapReread {
 			gap.After, gap.Whole = min(gap.After, old.After), max(gap.Whole, old.Whole)
 			gap.Since, gap.Opened = min(gap.Since, old.Since), min(gap.Opened, old.Opened)
 		} else {
@@ -162,7 +163,7 @@ func (c HidePoints) apply(s *state) (any, error) {
 // at f. The source ships the rest of its journal there under the same LSNs, so the gap's end stays.
 func (s *state) keepHiding(g *Group, f redoubt.Fork) {
 	at := g.Written(redoubt.Position{Epoch: f.Parent, LSN: f.At})
-	if i := slices.IndexFunc(s.gaps[g.ID], func(gap Gap) bool { return gap.Cause == GapReread && gap.Hides(at) }); i >= 0 {
+	if i := slices.IndexFunc(s.gaps[g.ID], func(gap timeline.Gap) bool { return gap.Cause == timeline.GapReread && gap.Hides(at) }); i >= 0 {
 		gap := s.gaps[g.ID][i]
 		gap.Epoch, gap.After = f.Epoch, f.At
 		s.addGap(g.ID, gap)

@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // SetPolicy changes what is kept of a group. With Default it changes nothing
 // where an operator has chosen a policy. Result: nil.
 type SetPolicy struct {
 	Group   redoubt.GroupID
-	Policy  Policy
+	Policy  timeline.Policy
 	Default bool
 }
 
@@ -78,7 +79,7 @@ func (c AdvanceClock) apply(s *state) (any, error) {
 			"nothing is thinned until then: compare the clocks of source and secondary; if the time is right: redoubt retention confirm "+string(g.ID))
 	}
 	r.Clock = c.To
-	r.Pins = slices.DeleteFunc(slices.Clone(r.Pins), func(p Pin) bool { return p.Over(c.To) })
+	r.Pins = slices.DeleteFunc(slices.Clone(r.Pins), func(p timeline.Pin) bool { return p.Over(c.To) })
 	s.retain[g.ID] = &r
 	return nil, nil
 }

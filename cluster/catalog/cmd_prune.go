@@ -24,7 +24,7 @@ type BeginPlan struct {
 	Gen       uint64 // Retention.Gen that the pass was made for
 	Now       int64  // at most Retention.Clock
 	Changes   []TrackChange
-	Marks     []Mark // bookmarks that come below a horizon and stay
+	Marks     []timeline.Mark // bookmarks that come below a horizon and stay
 	Work      []Work
 }
 
@@ -32,9 +32,9 @@ type BeginPlan struct {
 type TrackChange struct {
 	Epoch       redoubt.Epoch
 	Horizon     redoubt.LSN
-	HorizonTime int64         // of the write at Horizon; of the epoch's last write if there is none
-	Keep        []Kept        // points from the old horizon to the new one that stay
-	Drop        []redoubt.LSN // points below the old horizon that go; rising
+	HorizonTime int64           // of the write at Horizon; of the epoch's last write if there is none
+	Keep        []timeline.Kept // points from the old horizon to the new one that stay
+	Drop        []redoubt.LSN   // points below the old horizon that go; rising
 }
 
 func (c BeginPlan) kind() kind { return kindBeginPlan }
@@ -133,13 +133,13 @@ func (c BeginPlan) apply(s *state) (any, error) {
 }
 
 // marksAfter returns the bookmarks, old and new, whose points there still are.
-func (r *Retention) marksAfter(added []Mark, tracks []Track) []Mark {
+func (r *Retention) marksAfter(added []timeline.Mark, tracks []timeline.Track) []timeline.Mark {
 	all := append(slices.Clone(r.Marks), added...)
-	slices.SortFunc(all, func(a, b Mark) int {
+	slices.SortFunc(all, func(a, b timeline.Mark) int {
 		return cmp.Or(a.Position.Compare(b.Position), cmp.Compare(a.Name, b.Name))
 	})
 	all = slices.Compact(all)
-	return slices.DeleteFunc(all, func(m Mark) bool { return !timeline.Tracks(tracks).Has(m.Position) })
+	return slices.DeleteFunc(all, func(m timeline.Mark) bool { return !timeline.Tracks(tracks).Has(m.Position) })
 }
 
 // AdvancePlan says that no node has a point of the pass open but those in Open,
@@ -205,8 +205,8 @@ func (c AdvancePlan) apply(s *state) (any, error) {
 }
 
 // between is the open point as the at-th of the track: times do not fall.
-func between(t *Track, at int, o OpenPoint) Kept {
-	k := Kept{LSN: o.Position.LSN, Time: o.Time}
+func between(t *timeline.Track, at int, o OpenPoint) timeline.Kept {
+	k := timeline.Kept{LSN: o.Position.LSN, Time: o.Time}
 	if at > 0 {
 		k.Time = max(k.Time, t.Points[at-1].Time)
 	}

@@ -1,5 +1,7 @@
 package catalog
 
+import "github.com/redoubt-dr/redoubt/timeline"
+
 // reservedPins is how many pins SetReservedPin may add to a group beyond MaxPins.
 const reservedPins = 256
 
@@ -13,7 +15,7 @@ func (c SetReservedPin) kind() kind      { return kindSetReservedPin }
 func (c *SetReservedPin) code(cd *coder) { (*SetPin)(c).code(cd) }
 
 func (c SetReservedPin) check() error {
-	if c.Pin.Kind == PinHold {
+	if c.Pin.Kind == timeline.PinHold {
 		return invalid("hold point of group", string(c.Group), "a hold cannot be a reserved pin")
 	}
 	return SetPin(c).check()

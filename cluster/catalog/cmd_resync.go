@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // BindJournal says which journal the source of a group has. Result: nil.
@@ -136,7 +137,7 @@ func (c BeginResync) apply(s *state) (any, error) {
 // beginResync stores g in its next epoch, which has no points until its writer has compared the disks.
 func (s *state) beginResync(g Group, next State, now int64) Group {
 	g.begin(s, redoubt.Fork{Epoch: g.Epoch + 1, Parent: g.Epoch, At: g.Committed.LSN}, g.Writer, next)
-	gap := Gap{Epoch: g.Epoch, After: g.Committed.LSN, Since: g.CommittedTime, Opened: now, Cause: GapResync}
+	gap := timeline.Gap{Epoch: g.Epoch, After: g.Committed.LSN, Since: g.CommittedTime, Opened: now, Cause: timeline.GapResync}
 	if i := s.openGap(g.ID, g.Epoch); i >= 0 { // it forks inside of another gap
 		gap.Since = s.gaps[g.ID][i].Since
 		s.gaps[g.ID] = slices.Delete(slices.Clone(s.gaps[g.ID]), i, i+1)

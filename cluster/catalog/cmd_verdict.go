@@ -24,15 +24,15 @@ func (v *verdict) bad(format string, a ...any) error {
 }
 
 // tracks returns the group's tracks as they are after the pass.
-func (v *verdict) tracks() ([]Track, error) {
+func (v *verdict) tracks() ([]timeline.Track, error) {
 	out := slices.Clone(v.r.Tracks)
 	for _, ch := range v.c.Changes {
-		i, there := slices.BinarySearchFunc(out, ch.Epoch, func(t Track, e redoubt.Epoch) int { return int(t.Epoch) - int(e) })
+		i, there := slices.BinarySearchFunc(out, ch.Epoch, func(t timeline.Track, e redoubt.Epoch) int { return int(t.Epoch) - int(e) })
 		if !there {
 			if _, ok := v.g.Lineage.Find(ch.Epoch); !ok {
 				return nil, v.bad("no epoch %d", ch.Epoch)
 			}
-			out = slices.Insert(out, i, Track{Epoch: ch.Epoch})
+			out = slices.Insert(out, i, timeline.Track{Epoch: ch.Epoch})
 		}
 		old := out[i]
 		h := v.s.history(v.g.ID, ch.Epoch)
@@ -53,14 +53,14 @@ func (v *verdict) tracks() ([]Track, error) {
 		if len(points) > MaxKept {
 			return nil, v.bad("%d points of epoch %d", len(points), ch.Epoch)
 		}
-		out[i] = Track{Epoch: ch.Epoch, Horizon: ch.Horizon, Points: points}
+		out[i] = timeline.Track{Epoch: ch.Epoch, Horizon: ch.Horizon, Points: points}
 	}
 	return out, nil
 }
 
 // verify checks what is gone after the pass: first the points that stay whatever
 // their age, then by the policy those that go.
-func (v *verdict) verify(tracks []Track) error {
+func (v *verdict) verify(tracks []timeline.Track) error {
 	before := v.s.timeline(v.g)
 	after := before
 	after.Tracks = tracks

@@ -6,6 +6,7 @@ import (
 	"sort"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // What compaction has removed takes no memory. An epoch drops its first chunks, and one record
@@ -36,14 +37,14 @@ func (h *history) compact(to uint64, nowhere uint32) {
 }
 
 // keepLastWrites adds those of a job, and forgets those whose points have gone.
-func (h *history) keepLastWrites(added []LastWrite, t Track) {
+func (h *history) keepLastWrites(added []LastWrite, t timeline.Track) {
 	all := slices.Concat(h.lastWrites, added)
 	h.lastWrites = all[:0]
 	for i, w := range all {
 		for len(t.Points) > 0 && t.Points[0].LSN < w.LSN {
 			t.Points = t.Points[1:]
 		}
-		next := Track{Horizon: t.Horizon, Points: t.Points[:min(1, len(t.Points))]}
+		next := timeline.Track{Horizon: t.Horizon, Points: t.Points[:min(1, len(t.Points))]}
 		if i == len(all)-1 || next.Next(w.LSN) < all[i+1].LSN {
 			h.lastWrites = append(h.lastWrites, w)
 		}
@@ -62,7 +63,7 @@ func (c *Catalog) LastCompactedWrites(id redoubt.GroupID, st redoubt.Stretch) []
 
 // betweenPoints narrows the segment that stands for the dropped ones to the writes up to the first
 // kept point for which reached is true. The times of these points are all that is known there.
-func betweenPoints(sg *Segment, t *Track, reached func(Kept) bool) {
+func betweenPoints(sg *Segment, t *timeline.Track, reached func(timeline.Kept) bool) {
 	i := sort.Search(len(t.Points), func(i int) bool { return reached(t.Points[i]) || t.Points[i].LSN >= sg.Last })
 	if i < len(t.Points) && t.Points[i].LSN < sg.Last {
 		sg.Last, sg.LastTime = t.Points[i].LSN, t.Points[i].Time

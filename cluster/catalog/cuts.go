@@ -79,7 +79,7 @@ func (s *state) betweenCuts(id redoubt.GroupID, p redoubt.Position) bool {
 }
 
 // putCuts replaces the cuts of an epoch. Readers share the map, so it is copied.
-func (s *state) putCuts(id redoubt.GroupID, e redoubt.Epoch, points []Kept) {
+func (s *state) putCuts(id redoubt.GroupID, e redoubt.Epoch, points []timeline.Kept) {
 	cuts := timeline.Cuts{}
 	maps.Copy(cuts, s.cuts[id])
 	cuts[e] = points
@@ -90,7 +90,7 @@ func (s *state) putCuts(id redoubt.GroupID, e redoubt.Epoch, points []Kept) {
 // length, so appending is safe.
 func (s *state) noteCut(id redoubt.GroupID, sg *Segment) {
 	if points, only := s.cuts[id][sg.Epoch]; only && sg.Baseline == sg.Last {
-		s.putCuts(id, sg.Epoch, append(points, Kept{LSN: sg.Last, Time: sg.LastTime}))
+		s.putCuts(id, sg.Epoch, append(points, timeline.Kept{LSN: sg.Last, Time: sg.LastTime}))
 	}
 }
 
@@ -98,7 +98,7 @@ func (s *state) noteCut(id redoubt.GroupID, sg *Segment) {
 func (s *state) trimCuts(id redoubt.GroupID, changes []TrackChange) {
 	for _, ch := range changes {
 		if cuts := s.cuts[id]; cuts.Only(ch.Epoch) && ch.Horizon > 0 {
-			s.putCuts(id, ch.Epoch, append([]Kept(nil), cuts.In(redoubt.Stretch{Epoch: ch.Epoch, From: ch.Horizon - 1, To: math.MaxUint64})...))
+			s.putCuts(id, ch.Epoch, append([]timeline.Kept(nil), cuts.In(redoubt.Stretch{Epoch: ch.Epoch, From: ch.Horizon - 1, To: math.MaxUint64})...))
 		}
 	}
 }
@@ -116,11 +116,11 @@ func (s *state) loadCuts(cd *coder) {
 		cd.bad("a record of snapshot capture is repeated or belongs to an unknown group")
 		return
 	}
-	var points []Kept
+	var points []timeline.Kept
 	h := s.history(id, epoch)
 	for i, _ := h.find(s.retention(id).Track(epoch).Horizon); i < h.len(); i++ {
 		if r := h.at(i); r.baseline == r.last {
-			points = append(points, Kept{LSN: r.last, Time: r.lastTime})
+			points = append(points, timeline.Kept{LSN: r.last, Time: r.lastTime})
 		}
 	}
 	s.putCuts(id, epoch, points)

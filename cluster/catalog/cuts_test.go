@@ -74,7 +74,7 @@ func TestPrunedCutsLeaveTheCatalog(t *testing.T) {
 	const cuts, young = 2 * chunkLen, 12
 	m := newMachine(t, 3)
 	g := m.captured(cuts)
-	policy, err := ParsePolicy("every=1m,1h=1d")
+	policy, err := timeline.ParsePolicy("every=1m,1h=1d")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,14 +85,14 @@ func TestPrunedCutsLeaveTheCatalog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	plan := func(kept ...Kept) BeginPlan {
+	plan := func(kept ...timeline.Kept) BeginPlan {
 		for _, k := range keep[1] {
-			kept = append(kept, Kept{LSN: k.Position.LSN, Time: k.Time})
+			kept = append(kept, timeline.Kept{LSN: k.Position.LSN, Time: k.Time})
 		}
 		return BeginPlan{Group: "g", OwnerTerm: g.OwnerTerm, ID: 1, Gen: r.Gen, Now: r.Clock, Work: []Work{{Epoch: 1, To: 3 * chunkLen}},
 			Changes: []TrackChange{{Epoch: 1, Horizon: 10*(cuts-young) + 1, HorizonTime: r.Clock - 60*second, Keep: kept}}}
 	}
-	m.refused(plan(Kept{LSN: 15, Time: 10 * second}), redoubt.ErrInvalid)
+	m.refused(plan(timeline.Kept{LSN: 15, Time: 10 * second}), redoubt.ErrInvalid)
 	m.must(plan())
 	m.must(AdvancePlan{Group: "g", OwnerTerm: g.OwnerTerm, ID: 1, Open: []OpenPoint{{Position: at(1, 20)}, {Position: at(1, 25)}}})
 	if !m.isPoint(1, 20) || m.isPoint(1, 25) || m.isPoint(1, 30) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // keptGaps is how many closed gaps of a group stay although every point around
@@ -12,19 +13,19 @@ import (
 const keptGaps = 256
 
 // Gaps returns the gaps of a group's history, by epoch and LSN.
-func (c *Catalog) Gaps(id redoubt.GroupID) []Gap {
+func (c *Catalog) Gaps(id redoubt.GroupID) []timeline.Gap {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.s.gaps[id]
 }
 
 // OpenGapOf returns the gap of the epoch that has no end yet.
-func (c *Catalog) OpenGapOf(id redoubt.GroupID, e redoubt.Epoch) (Gap, bool) {
+func (c *Catalog) OpenGapOf(id redoubt.GroupID, e redoubt.Epoch) (timeline.Gap, bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	i := c.s.openGap(id, e)
 	if i < 0 {
-		return Gap{}, false
+		return timeline.Gap{}, false
 	}
 	return c.s.gaps[id][i], true
 }
@@ -32,24 +33,24 @@ func (c *Catalog) OpenGapOf(id redoubt.GroupID, e redoubt.Epoch) (Gap, bool) {
 // openGap returns the place of the epoch's open gap, or -1. Only gaps of the cause
 // GapReread can follow it.
 func (s *state) openGap(id redoubt.GroupID, e redoubt.Epoch) int {
-	return slices.IndexFunc(s.gaps[id], func(g Gap) bool { return g.Epoch == e && g.Open() })
+	return slices.IndexFunc(s.gaps[id], func(g timeline.Gap) bool { return g.Epoch == e && g.Open() })
 }
 
 // hidden returns the gap in which p lies, if it lies in one.
-func (s *state) hidden(g *Group, p redoubt.Position) (Gap, bool) {
+func (s *state) hidden(g *Group, p redoubt.Position) (timeline.Gap, bool) {
 	past := s.timeline(g)
 	return past.Hidden(g.Written(p))
 }
 
 // catchingUp returns the gap in which p lies, if it is one that a baseline ends.
-func (s *state) catchingUp(g *Group, p redoubt.Position) (Gap, bool) {
+func (s *state) catchingUp(g *Group, p redoubt.Position) (timeline.Gap, bool) {
 	p = g.Written(p)
 	for _, gap := range s.gaps[g.ID] {
-		if gap.Cause != GapReread && gap.Hides(p) {
+		if gap.Cause != timeline.GapReread && gap.Hides(p) {
 			return gap, true
 		}
 	}
-	return Gap{}, false
+	return timeline.Gap{}, false
 }
 
 // visible refuses a position that lies in a gap.
@@ -62,9 +63,9 @@ func (s *state) visible(op string, g *Group, p redoubt.Position) error {
 }
 
 // addGap puts a gap into the group's list. The list is never changed in place.
-func (s *state) addGap(id redoubt.GroupID, gap Gap) {
-	list := slices.DeleteFunc(slices.Clone(s.gaps[id]), func(old Gap) bool { return s.faded(id, &old) })
-	at, _ := slices.BinarySearchFunc(list, gap, func(a, b Gap) int {
+func (s *state) addGap(id redoubt.GroupID, gap timeline.Gap) {
+	list := slices.DeleteFunc(slices.Clone(s.gaps[id]), func(old timeline.Gap) bool { return s.faded(id, &old) })
+	at, _ := slices.BinarySearchFunc(list, gap, func(a, b timeline.Gap) int {
 		return redoubt.Position{Epoch: a.Epoch, LSN: a.After}.Compare(redoubt.Position{Epoch: b.Epoch, LSN: b.After})
 	})
 	s.gaps[id] = slices.Insert(list, at, gap)
@@ -72,7 +73,7 @@ func (s *state) addGap(id redoubt.GroupID, gap Gap) {
 
 // faded reports whether a gap says nothing any more: retention names the single
 // points that are left around it.
-func (s *state) faded(id redoubt.GroupID, gap *Gap) bool {
+func (s *state) faded(id redoubt.GroupID, gap *timeline.Gap) bool {
 	t := s.retention(id).Track(gap.Epoch)
 	return len(s.gaps[id]) >= keptGaps && !gap.Open() && gap.Whole < t.Horizon
 }
@@ -101,7 +102,7 @@ func (s *state) inherit(g *Group, f redoubt.Fork, next State) State {
 	if !in {
 		return next
 	}
-	s.addGap(g.ID, Gap{Epoch: f.Epoch, After: f.At, Since: gap.Since, Opened: gap.Opened, Cause: gap.Cause})
+	s.addGap(g.ID, timeline.Gap{Epoch: f.Epoch, After: f.At, Since: gap.Since, Opened: gap.Opened, Cause: gap.Cause})
 	if next == StateProtected {
 		return StateResyncing
 	}

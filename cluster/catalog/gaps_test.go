@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 func at(e redoubt.Epoch, l redoubt.LSN) redoubt.Position { return redoubt.Position{Epoch: e, LSN: l} }
@@ -14,7 +15,7 @@ func at(e redoubt.Epoch, l redoubt.LSN) redoubt.Position { return redoubt.Positi
 func (m *machine) inGap(id string) Group {
 	m.t.Helper()
 	g := m.protected(id)
-	m.must(OpenGap{Group: g.ID, Epoch: g.Epoch, OwnerTerm: g.OwnerTerm, After: g.Committed.LSN, Cause: GapOverflow, Now: 7})
+	m.must(OpenGap{Group: g.ID, Epoch: g.Epoch, OwnerTerm: g.OwnerTerm, After: g.Committed.LSN, Cause: timeline.GapOverflow, Now: 7})
 	m.commit(id, 5)
 	return m.group(id)
 }
@@ -44,7 +45,7 @@ func TestGapHidesUntilItIsWhole(t *testing.T) {
 		return Promote{Group: "g", Kind: PromoteUnplanned, Point: at(1, l), NewEpoch: 2, Writer: "target/n2"}
 	}
 	pin := func(l redoubt.LSN) Command {
-		return SetPin{Group: "g", Pin: Pin{Name: "p", Kind: PinOperator, Position: at(1, l)}}
+		return SetPin{Group: "g", Pin: timeline.Pin{Name: "p", Kind: timeline.PinOperator, Position: at(1, l)}}
 	}
 	for _, l := range []redoubt.LSN{11, 15} {
 		m.refused(promote(l), redoubt.ErrNotFound)
@@ -70,7 +71,7 @@ func TestGapHidesUntilItIsWhole(t *testing.T) {
 func TestGapOpensOnceAndOnlyWhereItIsTrue(t *testing.T) {
 	m := newMachine(t, 3)
 	g := m.protected("g")
-	open := OpenGap{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, After: 9, Cause: GapOverflow, Now: 7}
+	open := OpenGap{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, After: 9, Cause: timeline.GapOverflow, Now: 7}
 	m.refused(open, redoubt.ErrGap)
 	open.After, open.OwnerTerm = 10, g.OwnerTerm+1
 	m.refused(open, redoubt.ErrFenced)
@@ -87,7 +88,7 @@ func TestGapOpensOnceAndOnlyWhereItIsTrue(t *testing.T) {
 func TestGapOfOneSegment(t *testing.T) {
 	m := newMachine(t, 3)
 	g := m.protected("g")
-	m.must(OpenGap{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, After: 10, Cause: GapOverflow, Now: 7})
+	m.must(OpenGap{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, After: 10, Cause: timeline.GapOverflow, Now: 7})
 	m.whole("g", 12)
 	if g := m.group("g"); g.State != StateProtected || m.visible("g") != at(1, 12) {
 		t.Fatalf("%s, visible %s", g.State, m.visible("g"))
@@ -126,7 +127,7 @@ func TestGapOfTheFirstCopy(t *testing.T) {
 	m := newMachine(t, 3)
 	m.must(createG("g"))
 	g := m.group("g")
-	m.must(OpenGap{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, Cause: GapOverflow, Now: 7})
+	m.must(OpenGap{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, Cause: timeline.GapOverflow, Now: 7})
 	m.commit("g", 4)
 	m.whole("g", 5)
 	g = m.group("g")
@@ -141,7 +142,7 @@ func TestPlanAroundAGap(t *testing.T) {
 	m := newMachine(t, 3)
 	g := m.aged("g")
 	// As if the writes 196 to 405 (minutes 19:30 to 40:30) had been a gap.
-	m.s.addGap("g", Gap{Epoch: 1, After: 195, Whole: 406, Cause: GapOverflow})
+	m.s.addGap("g", timeline.Gap{Epoch: 1, After: 195, Whole: 406, Cause: timeline.GapOverflow})
 	p := rightPlan(m, g)
 	p.Changes[0].Keep = nil
 	for _, k := range rightPlan(m, g).Changes[0].Keep {
@@ -150,7 +151,7 @@ func TestPlanAroundAGap(t *testing.T) {
 		}
 	}
 	m.refused(p, redoubt.ErrInvalid) // 190, the last whole segment of the ten minutes, has no follower now
-	keep := Kept{LSN: 190, Time: (18*60 + 54) * second}
+	keep := timeline.Kept{LSN: 190, Time: (18*60 + 54) * second}
 	kept := p.Changes[0].Keep
 	p.Changes[0].Keep = nil
 	for i, k := range kept {

@@ -213,7 +213,7 @@ func (s *state) refuseIfLocked(op string, g *Group) error {
 	if !s.locked(g.ID) {
 		return nil
 	}
-	return fail(op, string(g.ID), fmt.Errorf("its recovery points are locked for %s: %w", FormatSpan(s.locks.of[g.ID].Period), redoubt.ErrState),
+	return fail(op, string(g.ID), fmt.Errorf("its recovery points are locked for %s: %w", timeline.FormatSpan(s.locks.of[g.ID].Period), redoubt.ErrState),
 		"they can be deleted once the group has been unprotected for that long; to see the lock, run redoubt retention show "+string(g.ID))
 }
 

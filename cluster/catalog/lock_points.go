@@ -69,7 +69,7 @@ func isNew(t *timeline.LockTier, p redoubt.Position) bool {
 }
 
 // bookmarksAfter returns the bookmarks after p, up to the committed position.
-func (k *pointPicker) bookmarksAfter(p redoubt.Position) []Bookmark {
+func (k *pointPicker) bookmarksAfter(p redoubt.Position) []timeline.Bookmark {
 	all := k.s.marks[k.g.ID]
 	after := func(p redoubt.Position) int {
 		return sort.Search(len(all), func(i int) bool { return all[i].Position.Compare(p) > 0 })

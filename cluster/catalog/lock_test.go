@@ -29,7 +29,7 @@ func (m *machine) lockedPoints() []redoubt.Position { return m.s.locks.of["g"].P
 func lockedHour(t testing.TB) *machine {
 	m := newMachine(t, 3)
 	m.aged("g")
-	m.must(AddMarks{Group: "g", Marks: []Bookmark{{Position: redoubt.Position{Epoch: 1, LSN: 455}, Time: 45 * 60 * second, Bookmark: redoubt.Bookmark{Name: "b"}}}})
+	m.must(AddMarks{Group: "g", Marks: []timeline.Bookmark{{Position: redoubt.Position{Epoch: 1, LSN: 455}, Time: 45 * 60 * second, Bookmark: redoubt.Bookmark{Name: "b"}}}})
 	m.must(SetLockSettings{LockSettings{Max: timeline.Day, Interval: time.Minute}})
 	m.must(SetLock{Group: "g", Period: 40 * time.Minute, By: "ann"})
 	return m
@@ -41,7 +41,7 @@ func pruneAll(m *machine, keep ...redoubt.Position) BeginPlan {
 	c := TrackChange{Epoch: 1, Horizon: 600, HorizonTime: (59*60 + 54) * second}
 	for _, p := range keep {
 		if p.LSN < c.Horizon {
-			c.Keep = append(c.Keep, Kept{LSN: p.LSN, Time: m.s.timeAt(&g, p)})
+			c.Keep = append(c.Keep, timeline.Kept{LSN: p.LSN, Time: m.s.timeAt(&g, p)})
 		}
 	}
 	return BeginPlan{Group: "g", OwnerTerm: g.OwnerTerm, ID: r.Plans + 1, Gen: r.Gen, Now: r.Clock, Changes: []TrackChange{c}}
@@ -59,14 +59,14 @@ func TestNoCommandHarmsLockedPoints(t *testing.T) {
 		baseline := seg(g, m.s.history("g", g.Epoch).len(), g.Committed.LSN+1, g.Committed.LSN+5)
 		baseline.FirstTime, baseline.LastTime, baseline.Baseline = 1<<62, 1<<62, baseline.Last
 		return append(jobCommands(g),
-			SetPolicy{Group: "g", Policy: Policy{Every: time.Second}}, AdvanceClock{Group: "g", To: 1 << 62, Confirm: true},
+			SetPolicy{Group: "g", Policy: timeline.Policy{Every: time.Second}}, AdvanceClock{Group: "g", To: 1 << 62, Confirm: true},
 			pruneAll(m), AdvancePlan{Group: "g", OwnerTerm: term, ID: 1},
 			carryOut(g, OpUnprotect), carryOut(g, OpDeletePoints), carryOut(g, OpProtect), EraseDone{Group: "g", UUID: g.UUID, Node: "n1"},
 			ForgetGroup{Group: "g", UUID: g.UUID}, renewed, RenewGroup(renewed), CreateSmallGroup{Group: renewed, Renew: true},
 			UpdateGroup{Group: "g", Disks: g.Disks[:1]}, batch(g, baseline),
 			HidePoints{Group: "g", Epoch: g.Epoch, OwnerTerm: term, After: 599, Whole: 601}, RevealEpoch{Group: "g", Epoch: g.Epoch},
-			OpenGap{Group: "g", Epoch: g.Epoch, OwnerTerm: term, After: 1, Cause: GapOverflow},
-			OpenGap{Group: "g", Epoch: g.Epoch, OwnerTerm: term, After: g.Committed.LSN, Cause: GapOverflow},
+			OpenGap{Group: "g", Epoch: g.Epoch, OwnerTerm: term, After: 1, Cause: timeline.GapOverflow},
+			OpenGap{Group: "g", Epoch: g.Epoch, OwnerTerm: term, After: g.Committed.LSN, Cause: timeline.GapOverflow},
 			BeginHandover{ID: "n1", Successor: "n2"},
 			HandOverLost{Node: "n2", Shards: []ShardOf{{ShardRef{Group: "g", Epoch: 1}, 5}}},
 			FinishHandover{ID: "n1"},
@@ -82,7 +82,7 @@ func TestNoCommandHarmsLockedPoints(t *testing.T) {
 			NoteDisks{Group: "g", OwnerTerm: term, Events: []DiskEvent{{g.Epoch, 600, redoubt.Disk{ID: 2, Size: 1 << 21}}}},
 			ChangeDisks{Group: "g", OwnerTerm: term, Events: []DiskEvent{{g.Epoch, 2, redoubt.Disk{ID: 2}}}},
 			NoteSectors{Group: "g", Sectors: Sectors{1: 4096}},
-			AddMarks{Group: "g", Marks: []Bookmark{{Position: at(455), Bookmark: redoubt.Bookmark{Name: "other"}}}},
+			AddMarks{Group: "g", Marks: []timeline.Bookmark{{Position: at(455), Bookmark: redoubt.Bookmark{Name: "other"}}}},
 			SetLock{Group: "g", Period: time.Minute}, WithdrawLock{Group: "g"}, SetLockSettings{LockSettings{Interval: time.Hour}},
 			TickLockClock{Node: "n1", From: m.s.locks.clock, Waited: timeline.MaxSpan})
 	}
@@ -107,7 +107,7 @@ func TestNoCommandHarmsLockedPoints(t *testing.T) {
 	covered := map[kind]bool{}
 	for _, ops := range [][]Operation{nil, {OpUnprotect}, {OpUnplannedFailover, OpCommit}} {
 		start := lockedHour(t)
-		start.must(SetPolicy{Group: "g", Policy: Policy{Every: time.Second}})
+		start.must(SetPolicy{Group: "g", Policy: timeline.Policy{Every: time.Second}})
 		start.must(AdvanceClock{Group: "g", To: start.group("g").CommittedTime})
 		for _, op := range ops {
 			start.must(carryOut(start.group("g"), op))
@@ -154,7 +154,7 @@ func TestPruningMustKeepExactlyTheLockedPoints(t *testing.T) {
 	if want = slices.Insert(want, 26, redoubt.Position{Epoch: 1, LSN: 455}); !slices.Equal(points, want) {
 		t.Fatalf("locked %v, want %v", points, want)
 	}
-	m.must(SetPolicy{Group: "g", Policy: Policy{Every: time.Second}})
+	m.must(SetPolicy{Group: "g", Policy: timeline.Policy{Every: time.Second}})
 	m.must(carryOut(m.group("g"), OpUnprotect))
 	m.must(AdvanceClock{Group: "g", To: 1 << 62, Confirm: true})
 	for i := range len(points) - 1 {
@@ -173,7 +173,7 @@ func TestLockIgnoresTimestamps(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := newMachine(t, 3)
 			m.protected("g")
-			m.must(SetPolicy{Group: "g", Policy: Policy{Every: time.Second, Tiers: []Tier{{Step: time.Minute, For: 20 * time.Minute}}}})
+			m.must(SetPolicy{Group: "g", Policy: timeline.Policy{Every: time.Second, Tiers: []timeline.Tier{{Step: time.Minute, For: 20 * time.Minute}}}})
 			m.must(SetLock{Group: "g", Period: 30 * time.Hour})
 			if got := m.s.locks.of["g"].Policy(); got != "1m=20m,1h=30h" {
 				t.Fatalf("the lock is %s", got)
@@ -287,7 +287,7 @@ func TestFloodOfBookmarksSparesLockedOnes(t *testing.T) {
 	for first := redoubt.LSN(601); first < 601+MaxBookmarks; first += marksChunk {
 		c := AddMarks{Group: "g"}
 		for l := range redoubt.LSN(marksChunk) {
-			c.Marks = append(c.Marks, Bookmark{Position: redoubt.Position{Epoch: 1, LSN: first + l}, Bookmark: redoubt.Bookmark{Name: "junk"}})
+			c.Marks = append(c.Marks, timeline.Bookmark{Position: redoubt.Position{Epoch: 1, LSN: first + l}, Bookmark: redoubt.Bookmark{Name: "junk"}})
 		}
 		m.must(c)
 	}

@@ -41,7 +41,7 @@ func (s *Set) has(g redoubt.GroupID, p redoubt.Position) bool {
 
 // shown reports whether a bookmark exists for those who look: one of a set does
 // from the commit of the set on.
-func (s *state) shown(g redoubt.GroupID, b *Bookmark) bool {
+func (s *state) shown(g redoubt.GroupID, b *timeline.Bookmark) bool {
 	if b.Set.IsZero() {
 		return true
 	}
@@ -52,21 +52,21 @@ func (s *state) shown(g redoubt.GroupID, b *Bookmark) bool {
 // Bookmarks returns the bookmarks of a stretch of a group's history that match,
 // the newest first, at most limit of them. Finding the stretch takes O(log n).
 // Their points may be gone, or not committed yet.
-func (c *Catalog) Bookmarks(id redoubt.GroupID, st redoubt.Stretch, limit int, match func(*Bookmark) bool) []Bookmark {
+func (c *Catalog) Bookmarks(id redoubt.GroupID, st redoubt.Stretch, limit int, match func(*timeline.Bookmark) bool) []timeline.Bookmark {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return timeline.Bookmarks(c.s.marks[id]).In(st, limit, func(b *Bookmark) bool {
+	return timeline.Bookmarks(c.s.marks[id]).In(st, limit, func(b *timeline.Bookmark) bool {
 		return c.s.shown(id, b) && (match == nil || match(b))
 	})
 }
 
 // NewestMark returns the bookmark of the group before which there are n newer ones.
-func (c *Catalog) NewestMark(id redoubt.GroupID, n int) (Bookmark, bool) {
+func (c *Catalog) NewestMark(id redoubt.GroupID, n int) (timeline.Bookmark, bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	bs := c.s.marks[id]
 	if n >= len(bs) {
-		return Bookmark{}, false
+		return timeline.Bookmark{}, false
 	}
 	return bs[len(bs)-1-n], true
 }

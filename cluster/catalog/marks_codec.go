@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // What a record of type recNamed holds.
@@ -20,11 +21,11 @@ const (
 	markSet = 2
 )
 
-func (cd *coder) bookmarks(bs *[]Bookmark) {
+func (cd *coder) bookmarks(bs *[]timeline.Bookmark) {
 	list(cd, bs, marksChunk, "number of bookmarks", cd.bookmark)
 }
 
-func (cd *coder) bookmark(b *Bookmark) {
+func (cd *coder) bookmark(b *timeline.Bookmark) {
 	cd.pos(&b.Position)
 	cd.i64(&b.Time)
 	cd.str(&b.Name, maxName, "bookmark")

@@ -6,10 +6,11 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
-func named(p redoubt.Position, name string, set redoubt.SetID) Bookmark {
-	return Bookmark{Position: p, Time: int64(p.LSN), Bookmark: redoubt.Bookmark{Name: name, Set: set}}
+func named(p redoubt.Position, name string, set redoubt.SetID) timeline.Bookmark {
+	return timeline.Bookmark{Position: p, Time: int64(p.LSN), Bookmark: redoubt.Bookmark{Name: name, Set: set}}
 }
 
 func (m *machine) names(st redoubt.Stretch) (out []string) {
@@ -23,8 +24,8 @@ func (m *machine) names(st redoubt.Stretch) (out []string) {
 func TestBookmarksAreFoundByPosition(t *testing.T) {
 	m := newMachine(t, 3)
 	m.protected("g")
-	m.must(AddMarks{Group: "g", Marks: []Bookmark{named(at(1, 7), "c", redoubt.SetID{}), named(at(1, 3), "a", redoubt.SetID{})}})
-	m.must(AddMarks{Group: "g", Marks: []Bookmark{named(at(1, 5), "b", redoubt.SetID{}), named(at(1, 7), "other", redoubt.SetID{})}})
+	m.must(AddMarks{Group: "g", Marks: []timeline.Bookmark{named(at(1, 7), "c", redoubt.SetID{}), named(at(1, 3), "a", redoubt.SetID{})}})
+	m.must(AddMarks{Group: "g", Marks: []timeline.Bookmark{named(at(1, 5), "b", redoubt.SetID{}), named(at(1, 7), "other", redoubt.SetID{})}})
 	all := redoubt.Stretch{Epoch: 1, To: 100}
 	if got := m.names(all); !reflect.DeepEqual(got, []string{"c", "b", "a"}) {
 		t.Errorf("all: %v", got)
@@ -35,9 +36,9 @@ func TestBookmarksAreFoundByPosition(t *testing.T) {
 			t.Errorf("%+v: %s, want %s", st, got, want)
 		}
 	}
-	m.refused(AddMarks{Group: "g", Marks: []Bookmark{named(at(2, 1), "x", redoubt.SetID{})}}, redoubt.ErrInvalid)
-	m.refused(AddMarks{Group: "none", Marks: []Bookmark{named(at(1, 1), "x", redoubt.SetID{})}}, redoubt.ErrNotFound)
-	m.refused(AddMarks{Group: "g", Marks: []Bookmark{named(at(1, 1), "a b", redoubt.SetID{})}}, redoubt.ErrInvalid)
+	m.refused(AddMarks{Group: "g", Marks: []timeline.Bookmark{named(at(2, 1), "x", redoubt.SetID{})}}, redoubt.ErrInvalid)
+	m.refused(AddMarks{Group: "none", Marks: []timeline.Bookmark{named(at(1, 1), "x", redoubt.SetID{})}}, redoubt.ErrNotFound)
+	m.refused(AddMarks{Group: "g", Marks: []timeline.Bookmark{named(at(1, 1), "a b", redoubt.SetID{})}}, redoubt.ErrInvalid)
 	m.s = reload(t, m.s)
 	if got := m.names(all); len(got) != 3 {
 		t.Errorf("after a snapshot: %v", got)
@@ -51,7 +52,7 @@ func TestASetExistsAtOnceOrNotAtAll(t *testing.T) {
 	m.protected("g")
 	m.protected("h")
 	id, void := redoubt.SetID{1}, redoubt.SetID{2}
-	m.must(AddMarks{Group: "g", Marks: []Bookmark{named(at(1, 6), "both", id), named(at(1, 7), "void", void), named(at(1, 8), "both", id)}})
+	m.must(AddMarks{Group: "g", Marks: []timeline.Bookmark{named(at(1, 6), "both", id), named(at(1, 7), "void", void), named(at(1, 8), "both", id)}})
 	all := redoubt.Stretch{Epoch: 1, To: 100}
 	if got := m.names(all); len(got) != 0 {
 		t.Errorf("before the commit: %v", got)
@@ -63,7 +64,7 @@ func TestASetExistsAtOnceOrNotAtAll(t *testing.T) {
 	if got := m.names(all); !reflect.DeepEqual(got, []string{"both"}) {
 		t.Errorf("after the commit: %v", got)
 	}
-	m.must(AddMarks{Group: "h", Marks: []Bookmark{named(at(1, 9), "both", id)}})
+	m.must(AddMarks{Group: "h", Marks: []timeline.Bookmark{named(at(1, 9), "both", id)}})
 	m.s = reload(t, m.s)
 	c := &Catalog{s: m.s}
 	if bs := c.Bookmarks("h", all, 9, nil); len(bs) != 1 || bs[0].Set != id {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 func TestAPauseSaysWhoAndWhy(t *testing.T) {
@@ -144,14 +145,14 @@ func TestDeletingPointsDeletesAllOfThem(t *testing.T) {
 func TestAHoldKeepsThePoints(t *testing.T) {
 	m := newMachine(t, 3)
 	m.protected("g")
-	hold := Pin{Name: "audit", Kind: PinHold, Position: redoubt.Position{Epoch: 1, LSN: 7}, Time: 7000, Until: 50_000}
+	hold := timeline.Pin{Name: "audit", Kind: timeline.PinHold, Position: redoubt.Position{Epoch: 1, LSN: 7}, Time: 7000, Until: 50_000}
 	m.must(SetPin{Group: "g", Pin: hold})
 	m.operate("g", OpUnprotect)
 	del := Operate{Group: "g", Epoch: 1, Op: OpDeletePoints, Now: 100_000}
 	m.refused(del, redoubt.ErrState) // the proposer's clock ends no hold
 	m.refused(AdvanceClock{Group: "g", To: 60_000}, redoubt.ErrInvalid)
 	m.must(AdvanceClock{Group: "g", To: 60_000, Confirm: true})
-	m.must(SetPin{Group: "g", Pin: Pin{Name: "test-n1-1", Kind: PinExport, Position: redoubt.Position{Epoch: 1, LSN: 8}, Time: 8000}})
+	m.must(SetPin{Group: "g", Pin: timeline.Pin{Name: "test-n1-1", Kind: timeline.PinExport, Position: redoubt.Position{Epoch: 1, LSN: 8}, Time: 8000}})
 	m.refused(del, redoubt.ErrState)
 	m.must(RemovePin{Group: "g", Name: "test-n1-1"})
 	m.must(del)

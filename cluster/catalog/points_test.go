@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 func (m *machine) isPoint(e redoubt.Epoch, l redoubt.LSN) bool {
@@ -17,7 +18,7 @@ func TestRevealEpoch(t *testing.T) {
 	m.operate("g", OpUnprotect)
 	m.operate("g", OpProtect)
 	m.must(RevealEpoch{Group: "g", Epoch: 2})
-	if m.s.retention("g").Track(2).Horizon != NoPoint {
+	if m.s.retention("g").Track(2).Horizon != timeline.NoPoint {
 		t.Fatal("the epoch of the source's copy was revealed")
 	}
 	// Older versions promoted the start of the empty epoch.
@@ -57,7 +58,7 @@ func TestHidePoints(t *testing.T) {
 	// It does not end the wait for another gap's baseline.
 	term = m.group("g").OwnerTerm
 	m.must(HidePoints{Group: "g", Epoch: 3, OwnerTerm: term, After: 32, Whole: 35})
-	m.must(OpenGap{Group: "g", Epoch: 3, OwnerTerm: term, After: 30, Cause: GapOverflow})
+	m.must(OpenGap{Group: "g", Epoch: 3, OwnerTerm: term, After: 30, Cause: timeline.GapOverflow})
 	m.s = reload(t, m.s)
 	if m.commit("g", 10); m.isPoint(3, 40) || m.group("g").State != StateResyncing {
 		t.Errorf("the group is %s, with the gaps %+v", m.group("g").State, m.s.gaps["g"])

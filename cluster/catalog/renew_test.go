@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // A group that takes the name of one whose points are deleted has nothing of it:
@@ -15,7 +16,7 @@ func TestARenewedGroupHasNothingOfTheOld(t *testing.T) {
 	m.inGap("g")
 	m.whole("g", 17)
 	at := redoubt.Position{Epoch: 1, LSN: 9}
-	m.must(AddMarks{Group: "g", Marks: []Bookmark{named(at, "before", redoubt.SetID{})}})
+	m.must(AddMarks{Group: "g", Marks: []timeline.Bookmark{named(at, "before", redoubt.SetID{})}})
 	m.must(PutCheck{Group: "g", Check: Check{ID: "c", Position: at, Time: 5, Script: "e2fsck", Node: "n1", Passed: true, RTO: 7, Receipt: []byte("{}")}})
 	m.must(RecordVerification{Group: "g", Verification: Verification{At: at, Compared: true, Blocks: 9}})
 	m.must(BindJournal{Group: "g", Epoch: 1, Journal: "journal-of-before"})
@@ -42,6 +43,6 @@ func TestARenewedGroupHasNothingOfTheOld(t *testing.T) {
 	s := seg(g, 0, 1, 20)
 	s.Baseline = 5
 	m.must(batch(g, s))
-	m.must(SetPin{Group: "g", Pin: Pin{Name: "p", Kind: PinOperator, Position: redoubt.Position{Epoch: 1, LSN: 14}}})
+	m.must(SetPin{Group: "g", Pin: timeline.Pin{Name: "p", Kind: timeline.PinOperator, Position: redoubt.Position{Epoch: 1, LSN: 14}}})
 	m.must(BindJournal{Group: "g", Epoch: 1, Journal: "journal-of-now"})
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // DiskEvent says what a disk is from a write of the group's order on. The
@@ -149,7 +150,7 @@ func (s *state) note(id redoubt.GroupID, term uint64, events []DiskEvent) (any, 
 		if told {
 			continue
 		}
-		if err := s.refuseOverLocked(opNoteDisks, g, redoubt.Position{Epoch: v.Epoch, LSN: v.LSN}, NoPoint); err != nil {
+		if err := s.refuseOverLocked(opNoteDisks, g, redoubt.Position{Epoch: v.Epoch, LSN: v.LSN}, timeline.NoPoint); err != nil {
 			return nil, err
 		}
 		// Events may come out of order: what counts is the disks as they were before.
@@ -162,7 +163,7 @@ func (s *state) note(id redoubt.GroupID, term uint64, events []DiskEvent) (any, 
 		return nil, invalid(opNoteDisks, string(g.ID), "too many events")
 	}
 	n := *g
-	n.Disks = disksAt(g, list, redoubt.Position{Epoch: g.Epoch, LSN: NoPoint})
+	n.Disks = disksAt(g, list, redoubt.Position{Epoch: g.Epoch, LSN: timeline.NoPoint})
 	if len(n.Disks) == 0 || len(n.Disks) > MaxDisks {
 		return nil, invalid(opNoteDisks, string(g.ID), fmt.Sprintf("it would have %d disks", len(n.Disks)))
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // A lost journal makes the group ResyncRequired; the resynchronisation begins
@@ -44,7 +45,7 @@ func TestResync(t *testing.T) {
 		t.Fatalf("visible %s", m.visible("g"))
 	}
 	m.whole("g", 18)
-	if g := m.group("g"); g.State != StateProtected || m.visible("g") != at(3, 19) || len(m.s.gaps["g"]) != 2 || m.s.gaps["g"][1].Cause != GapResync {
+	if g := m.group("g"); g.State != StateProtected || m.visible("g") != at(3, 19) || len(m.s.gaps["g"]) != 2 || m.s.gaps["g"][1].Cause != timeline.GapResync {
 		t.Fatalf("%s, visible %s, %+v", g.State, m.visible("g"), m.s.gaps["g"])
 	}
 	promote.NewEpoch = 4

@@ -27,17 +27,17 @@ const (
 // Retention is what is kept of a group's history. Values that the Catalog
 // returns share their slices with it: do not change them.
 type Retention struct {
-	Policy Policy `json:"policy"`
-	Set    bool   `json:"set"` // an operator chose the policy
-	Gen    uint64 `json:"gen"` // rises with every change of policy and pins
+	Policy timeline.Policy `json:"policy"`
+	Set    bool            `json:"set"` // an operator chose the policy
+	Gen    uint64          `json:"gen"` // rises with every change of policy and pins
 	// Clock is the latest time that retention has reckoned with, Unix
 	// nanoseconds. It only rises, and never by more than ClockJump at once.
-	Clock  int64   `json:"clock"`
-	Pins   []Pin   `json:"pins,omitempty"`   // by name
-	Marks  []Mark  `json:"marks,omitempty"`  // bookmarks below the horizons that are kept, oldest first
-	Tracks []Track `json:"tracks,omitempty"` // by epoch
-	Plans  uint64  `json:"plans"`            // how many were begun
-	Plan   *Plan   `json:"plan,omitempty"`   // the one under way
+	Clock  int64            `json:"clock"`
+	Pins   []timeline.Pin   `json:"pins,omitempty"`   // by name
+	Marks  []timeline.Mark  `json:"marks,omitempty"`  // bookmarks below the horizons that are kept, oldest first
+	Tracks []timeline.Track `json:"tracks,omitempty"` // by epoch
+	Plans  uint64           `json:"plans"`            // how many were begun
+	Plan   *Plan            `json:"plan,omitempty"`   // the one under way
 	// Of all passes so far.
 	DroppedSegments uint64 `json:"dropped_segments"`
 	FreedBytes      uint64 `json:"freed_bytes"` // of shards, on all nodes
@@ -81,8 +81,8 @@ type Plan struct {
 	Now   int64  `json:"now"`
 	Phase Phase  `json:"phase"`
 	// Before holds the tracks as they were, while points can be taken out of the pass.
-	Before []Track `json:"before,omitempty"`
-	Work   []Work  `json:"work,omitempty"` // what is left, in order
+	Before []timeline.Track `json:"before,omitempty"`
+	Work   []Work           `json:"work,omitempty"` // what is left, in order
 }
 
 // Work is a range of segments of which a pass may take bytes away.
@@ -95,14 +95,14 @@ type Work struct {
 func (r *Retention) Has(p redoubt.Position) bool { return timeline.Tracks(r.Tracks).Has(p) }
 
 // Track returns the track of an epoch; without one, its horizon is 0.
-func (r *Retention) Track(e redoubt.Epoch) Track { return timeline.Tracks(r.Tracks).Of(e) }
+func (r *Retention) Track(e redoubt.Epoch) timeline.Track { return timeline.Tracks(r.Tracks).Of(e) }
 
 // retention returns the group's retention; a group that has none yet has the default.
 func (s *state) retention(id redoubt.GroupID) *Retention {
 	if r, ok := s.retain[id]; ok {
 		return r
 	}
-	return &Retention{Policy: DefaultPolicy()}
+	return &Retention{Policy: timeline.DefaultPolicy()}
 }
 
 // Retention returns what is kept of the group.

@@ -9,16 +9,16 @@ import (
 
 func (cd *coder) span(v *time.Duration) { bounded(cd, v, uint64(timeline.MaxSpan), "length of time") }
 
-func (cd *coder) policy(p *Policy) {
+func (cd *coder) policy(p *timeline.Policy) {
 	cd.span(&p.Every)
-	list(cd, &p.Tiers, timeline.MaxTiers, "number of tiers", func(t *Tier) {
+	list(cd, &p.Tiers, timeline.MaxTiers, "number of tiers", func(t *timeline.Tier) {
 		cd.span(&t.Step)
 		cd.span(&t.For)
 	})
 	cd.span(&p.Bookmarks)
 }
 
-func (cd *coder) pin(p *Pin) {
+func (cd *coder) pin(p *timeline.Pin) {
 	cd.str(&p.Name, maxName, "pin")
 	enum(cd, &p.Kind)
 	cd.pos(&p.Position)
@@ -27,8 +27,8 @@ func (cd *coder) pin(p *Pin) {
 	cd.str(&p.By, maxAddr, "name")
 }
 
-func (cd *coder) marks(ms *[]Mark) {
-	list(cd, ms, MaxMarks, "number of bookmarks", func(m *Mark) {
+func (cd *coder) marks(ms *[]timeline.Mark) {
+	list(cd, ms, MaxMarks, "number of bookmarks", func(m *timeline.Mark) {
 		cd.pos(&m.Position)
 		cd.i64(&m.Time)
 		cd.str(&m.Name, maxAddr, "bookmark")
@@ -37,9 +37,9 @@ func (cd *coder) marks(ms *[]Mark) {
 
 // kept codes points as the differences of their LSNs and times: five or so
 // bytes each.
-func (cd *coder) kept(ks *[]Kept, limit int) {
-	var last *Kept
-	list(cd, ks, limit, "number of points", func(k *Kept) {
+func (cd *coder) kept(ks *[]timeline.Kept, limit int) {
+	var last *timeline.Kept
+	list(cd, ks, limit, "number of points", func(k *timeline.Kept) {
 		var ordered bool
 		if last == nil {
 			cd.i64(&k.Time)
@@ -61,9 +61,9 @@ func (cd *coder) kept(ks *[]Kept, limit int) {
 // a track holds: AdvancePlan gives open ones back beyond MaxKept.
 const maxTracked = MaxKept + MaxBatch
 
-func (cd *coder) tracks(ts *[]Track) {
+func (cd *coder) tracks(ts *[]timeline.Track) {
 	var last redoubt.Epoch
-	list(cd, ts, maxLineage, "number of epochs with retained points", func(t *Track) {
+	list(cd, ts, maxLineage, "number of epochs with retained points", func(t *timeline.Track) {
 		cd.epoch(&t.Epoch)
 		cd.lsn(&t.Horizon)
 		cd.kept(&t.Points, maxTracked)

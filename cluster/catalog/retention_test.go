@@ -29,7 +29,7 @@ func (m *machine) aged(id string) Group {
 		m.must(batch(g, s))
 	}
 	g := m.group(id)
-	p, err := ParsePolicy("every=10m,1m=30m,10m=50m,bookmarks=1h")
+	p, err := timeline.ParsePolicy("every=10m,1m=30m,10m=50m,bookmarks=1h")
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func rightPlan(m *machine, g Group) BeginPlan {
 	r := m.s.retention(g.ID)
 	dense := g.CommittedTime - int64(10*time.Minute)
 	c := TrackChange{Epoch: 1}
-	last := map[int64]Kept{}
+	last := map[int64]timeline.Kept{}
 	for l := redoubt.LSN(1); l <= g.Committed.LSN; l++ {
 		at := (int64(l-1)/10*60 + int64(l-1)%10*6) * second
 		if at >= dense {
@@ -56,7 +56,7 @@ func rightPlan(m *machine, g Group) BeginPlan {
 			step = int64(10 * time.Minute)
 		}
 		if step > int64(time.Minute) || l%10 == 0 {
-			last[at/step*step+step] = Kept{LSN: l, Time: at}
+			last[at/step*step+step] = timeline.Kept{LSN: l, Time: at}
 		}
 	}
 	for l := redoubt.LSN(1); l < c.Horizon; l++ {
@@ -71,8 +71,8 @@ func rightPlan(m *machine, g Group) BeginPlan {
 }
 
 // without drops from the plan's Keep what fn says.
-func without(p BeginPlan, fn func(k Kept) bool) BeginPlan {
-	var keep []Kept
+func without(p BeginPlan, fn func(k timeline.Kept) bool) BeginPlan {
+	var keep []timeline.Kept
 	for _, k := range p.Changes[0].Keep {
 		if !fn(k) {
 			keep = append(keep, k)
@@ -95,10 +95,10 @@ func TestPlansAreCheckedByTheFSM(t *testing.T) {
 		f(&c)
 		return c
 	}
-	age := func(k Kept) time.Duration { return time.Duration(g.CommittedTime - k.Time) }
-	m.refused(without(p, func(k Kept) bool { return age(k) < 12*time.Minute }), redoubt.ErrInvalid)
-	m.refused(without(p, func(k Kept) bool { return age(k) > 31*time.Minute && age(k) < 42*time.Minute }), redoubt.ErrInvalid)
-	m.refused(without(p, func(k Kept) bool { return age(k) >= 50*time.Minute }), redoubt.ErrInvalid)
+	age := func(k timeline.Kept) time.Duration { return time.Duration(g.CommittedTime - k.Time) }
+	m.refused(without(p, func(k timeline.Kept) bool { return age(k) < 12*time.Minute }), redoubt.ErrInvalid)
+	m.refused(without(p, func(k timeline.Kept) bool { return age(k) > 31*time.Minute && age(k) < 42*time.Minute }), redoubt.ErrInvalid)
+	m.refused(without(p, func(k timeline.Kept) bool { return age(k) >= 50*time.Minute }), redoubt.ErrInvalid)
 	m.refused(bad(func(p *BeginPlan) { p.Changes[0].Horizon, p.Changes[0].HorizonTime = 551, 55*60*second }), redoubt.ErrInvalid)
 	m.refused(bad(func(p *BeginPlan) { p.Changes[0].Horizon = 700 }), redoubt.ErrInvalid)
 	m.refused(bad(func(p *BeginPlan) { p.Now++ }), redoubt.ErrFenced)
@@ -108,7 +108,7 @@ func TestPlansAreCheckedByTheFSM(t *testing.T) {
 	m.refused(bad(func(p *BeginPlan) { p.Work = []Work{{Epoch: 1, To: 99}} }), redoubt.ErrInvalid)
 
 	// A hold in the middle of a minute: no plan without it.
-	hold := Pin{Name: "audit", Kind: PinHold, Position: redoubt.Position{Epoch: 1, LSN: 205}, Until: g.CommittedTime + second}
+	hold := timeline.Pin{Name: "audit", Kind: timeline.PinHold, Position: redoubt.Position{Epoch: 1, LSN: 205}, Until: g.CommittedTime + second}
 	m.must(SetPin{Group: "g", Pin: hold})
 	p = rightPlan(m, g)
 	m.refused(p, redoubt.ErrInvalid)
@@ -117,11 +117,11 @@ func TestPlansAreCheckedByTheFSM(t *testing.T) {
 	sooner.Until--
 	m.refused(SetPin{Group: "g", Pin: sooner}, redoubt.ErrState)
 	soft := hold
-	soft.Kind = PinOperator
+	soft.Kind = timeline.PinOperator
 	m.refused(SetPin{Group: "g", Pin: soft}, redoubt.ErrExists)
 	for i, k := range p.Changes[0].Keep {
 		if k.LSN > 205 {
-			p.Changes[0].Keep = append(p.Changes[0].Keep[:i:i], append([]Kept{{LSN: 205, Time: (20*60 + 24) * second}}, p.Changes[0].Keep[i:]...)...)
+			p.Changes[0].Keep = append(p.Changes[0].Keep[:i:i], append([]timeline.Kept{{LSN: 205, Time: (20*60 + 24) * second}}, p.Changes[0].Keep[i:]...)...)
 			break
 		}
 	}
@@ -133,7 +133,7 @@ func TestPlansAreCheckedByTheFSM(t *testing.T) {
 		}
 	}
 	m.refused(Promote{Group: "g", Kind: PromoteUnplanned, Point: redoubt.Position{Epoch: 1, LSN: 204}, NewEpoch: 2, Writer: "target/n1"}, redoubt.ErrNotFound)
-	m.refused(SetPin{Group: "g", Pin: Pin{Name: "late", Kind: PinOperator, Position: redoubt.Position{Epoch: 1, LSN: 204}}}, redoubt.ErrNotFound)
+	m.refused(SetPin{Group: "g", Pin: timeline.Pin{Name: "late", Kind: timeline.PinOperator, Position: redoubt.Position{Epoch: 1, LSN: 204}}}, redoubt.ErrNotFound)
 	if !bytes.Equal(m.image(), (&machine{t: t, s: reload(t, m.s)}).image()) {
 		t.Error("a snapshot does not hold the plan")
 	}
@@ -219,12 +219,12 @@ func TestClockDoesNotJump(t *testing.T) {
 func TestAnOpenPointBeyondMaxKept(t *testing.T) {
 	m := newMachine(t, 3)
 	g := m.protected("g")
-	points := make([]Kept, MaxKept)
+	points := make([]timeline.Kept, MaxKept)
 	for i := range points {
-		points[i] = Kept{LSN: redoubt.LSN(2*i + 2), Time: int64(i)}
+		points[i] = timeline.Kept{LSN: redoubt.LSN(2*i + 2), Time: int64(i)}
 	}
-	m.s.retain[g.ID] = &Retention{Policy: DefaultPolicy(), Plans: 1, Plan: &Plan{ID: 1, Phase: PhaseAnnounced},
-		Tracks: []Track{{Epoch: 1, Horizon: 2*MaxKept + 2, Points: points}}}
+	m.s.retain[g.ID] = &Retention{Policy: timeline.DefaultPolicy(), Plans: 1, Plan: &Plan{ID: 1, Phase: PhaseAnnounced},
+		Tracks: []timeline.Track{{Epoch: 1, Horizon: 2*MaxKept + 2, Points: points}}}
 	m.must(AdvancePlan{Group: g.ID, OwnerTerm: 1, ID: 1, Open: []OpenPoint{{Position: redoubt.Position{Epoch: 1, LSN: 5}, Time: 2}}})
 	r := reload(t, m.s).retention(g.ID)
 	if n := len(r.Tracks[0].Points); n != MaxKept+1 || !r.Has(redoubt.Position{Epoch: 1, LSN: 5}) {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // Standing is what operators decided about a group's replication, beyond its
@@ -70,12 +71,12 @@ func (g *Group) Held() bool {
 // copy is whole.
 func (s *state) hideEpoch(g *Group) {
 	r := *s.retention(g.ID)
-	i, there := slices.BinarySearchFunc(r.Tracks, g.Epoch, func(t Track, e redoubt.Epoch) int { return int(t.Epoch) - int(e) })
+	i, there := slices.BinarySearchFunc(r.Tracks, g.Epoch, func(t timeline.Track, e redoubt.Epoch) int { return int(t.Epoch) - int(e) })
 	r.Tracks = slices.Clone(r.Tracks)
 	if !there {
-		r.Tracks = slices.Insert(r.Tracks, i, Track{Epoch: g.Epoch})
+		r.Tracks = slices.Insert(r.Tracks, i, timeline.Track{Epoch: g.Epoch})
 	}
-	r.Tracks[i].Horizon = NoPoint
+	r.Tracks[i].Horizon = timeline.NoPoint
 	r.Gen++
 	s.retain[g.ID] = &r
 }
@@ -97,8 +98,8 @@ func (s *state) regain(g *Group, base redoubt.LSN) {
 		return
 	}
 	r := *s.retention(g.ID)
-	i, there := slices.BinarySearchFunc(r.Tracks, g.Epoch, func(t Track, e redoubt.Epoch) int { return int(t.Epoch) - int(e) })
-	if there && r.Tracks[i].Horizon == NoPoint && base != 0 {
+	i, there := slices.BinarySearchFunc(r.Tracks, g.Epoch, func(t timeline.Track, e redoubt.Epoch) int { return int(t.Epoch) - int(e) })
+	if there && r.Tracks[i].Horizon == timeline.NoPoint && base != 0 {
 		r.Tracks = slices.Clone(r.Tracks)
 		r.Tracks[i].Horizon = base
 		r.Gen++

@@ -24,18 +24,18 @@ type state struct {
 	packs   map[redoubt.GroupID]*packSet
 	places  places
 	clients map[ClientID]*client
-	retain  map[redoubt.GroupID]*Retention // never changed in place either
-	gaps    map[redoubt.GroupID][]Gap      // nor these
-	held    map[redoubt.NodeID]*Held       // what follows from epochs; see count
+	retain  map[redoubt.GroupID]*Retention     // never changed in place either
+	gaps    map[redoubt.GroupID][]timeline.Gap // nor these
+	held    map[redoubt.NodeID]*Held           // what follows from epochs; see count
 	moves   map[shardKey]redoubt.NodeID
 	plans   map[string]*RecoveryPlan // plans and runs are never changed in place
 	runs    map[runKey]*Run
-	jobs    map[redoubt.GroupID]*Jobs       // never changed in place either
-	stands  map[redoubt.GroupID]*Standing   // never changed in place
-	marks   map[redoubt.GroupID][]Bookmark  // rising; never changed in place either
-	sets    map[redoubt.SetID]*Set          // nor these
-	checks  map[redoubt.GroupID][]Check     // nor these
-	resized map[redoubt.GroupID][]DiskEvent // never changed in place
+	jobs    map[redoubt.GroupID]*Jobs               // never changed in place either
+	stands  map[redoubt.GroupID]*Standing           // never changed in place
+	marks   map[redoubt.GroupID][]timeline.Bookmark // rising; never changed in place either
+	sets    map[redoubt.SetID]*Set                  // nor these
+	checks  map[redoubt.GroupID][]Check             // nor these
+	resized map[redoubt.GroupID][]DiskEvent         // never changed in place
 
 	verified map[redoubt.GroupID][]Verification // never changed in place either
 	bindings map[redoubt.GroupID]Binding
@@ -63,7 +63,7 @@ func newState() *state {
 		places:  places{byID: map[string]uint32{}},
 		clients: map[ClientID]*client{},
 		retain:  map[redoubt.GroupID]*Retention{},
-		gaps:    map[redoubt.GroupID][]Gap{},
+		gaps:    map[redoubt.GroupID][]timeline.Gap{},
 		held:    map[redoubt.NodeID]*Held{},
 		moves:   map[shardKey]redoubt.NodeID{},
 		plans:   map[string]*RecoveryPlan{},
@@ -71,7 +71,7 @@ func newState() *state {
 		jobs:    map[redoubt.GroupID]*Jobs{},
 		stands:  map[redoubt.GroupID]*Standing{},
 		resized: map[redoubt.GroupID][]DiskEvent{},
-		marks:   map[redoubt.GroupID][]Bookmark{},
+		marks:   map[redoubt.GroupID][]timeline.Bookmark{},
 		sets:    map[redoubt.SetID]*Set{},
 		checks:  map[redoubt.GroupID][]Check{},
 
@@ -158,11 +158,11 @@ func (s *state) timeAt(g *Group, p redoubt.Position) int64 {
 }
 
 func (s *state) findSegment(id redoubt.GroupID, e redoubt.Epoch, lsn redoubt.LSN) (Segment, bool) {
-	return s.lookup(id, e, func(h *history) (uint64, bool) { return h.find(lsn) }, func(k Kept) bool { return k.LSN >= lsn })
+	return s.lookup(id, e, func(h *history) (uint64, bool) { return h.find(lsn) }, func(k timeline.Kept) bool { return k.LSN >= lsn })
 }
 
 // lookup returns the segment that find chooses. If that has no record, see betweenPoints.
-func (s *state) lookup(id redoubt.GroupID, e redoubt.Epoch, find func(*history) (uint64, bool), reached func(Kept) bool) (Segment, bool) {
+func (s *state) lookup(id redoubt.GroupID, e redoubt.Epoch, find func(*history) (uint64, bool), reached func(timeline.Kept) bool) (Segment, bool) {
 	h := s.history(id, e)
 	i, ok := find(h)
 	if !ok {

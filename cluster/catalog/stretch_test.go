@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // Stretches of which nothing is left are joined: what is left is found as
@@ -51,10 +52,10 @@ func TestWhatIsGoneIsJoined(t *testing.T) {
 				nothing(&list[i])
 			}
 		}
-		r := &Retention{Tracks: []Track{{Epoch: 1, Horizon: horizon}}}
+		r := &Retention{Tracks: []timeline.Track{{Epoch: 1, Horizon: horizon}}}
 		clear(kept)
 		for l := redoubt.LSN(1); l < horizon; l += redoubt.LSN(1 + rng.IntN(2000>>round)*(round+1)) {
-			r.Tracks[0].Points = append(r.Tracks[0].Points, Kept{LSN: l})
+			r.Tracks[0].Points = append(r.Tracks[0].Points, timeline.Kept{LSN: l})
 			kept[l] = true
 		}
 		frozen := m.s.freeze()
@@ -195,7 +196,7 @@ func TestMillionsGoneTakeNothing(t *testing.T) {
 				nothing(&gone)
 				m.s.replaceSegment("g", h, &gone)
 			}
-			m.s.joinGone(h, Work{Epoch: 1, From: i - chunkLen, To: i}, &Retention{Tracks: []Track{{Epoch: 1, Horizon: redoubt.LSN(i)}}}, false)
+			m.s.joinGone(h, Work{Epoch: 1, From: i - chunkLen, To: i}, &Retention{Tracks: []timeline.Track{{Epoch: 1, Horizon: redoubt.LSN(i)}}}, false)
 		}
 	}
 	if used := int64(heap()) - int64(before); used > 1<<20 {

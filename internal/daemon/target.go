@@ -107,9 +107,9 @@ func openTarget(n *node) (t *targetRole, err error) {
 	if err := t.openKeys(n); err != nil {
 		return t, err
 	}
-	var policy *catalog.Policy
+	var policy *timeline.Policy
 	if c.Retention != "" {
-		p, err := catalog.ParsePolicy(c.Retention)
+		p, err := timeline.ParsePolicy(c.Retention)
 		if err != nil {
 			return t, err
 		}

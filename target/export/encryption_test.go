@@ -101,7 +101,7 @@ func TestExportsKeepTheirKeys(t *testing.T) {
 	var tests []*Instance
 	for id := range 3 { // encryption is off, then on, and then the key is rotated
 		s.keys.current.Store(uint64(id))
-		in, err := s.m.Test(t.Context(), "g", timeline.PointSpec{}, false)
+		in, err := s.m.Test(t.Context(), "g", timeline.PointSpec{}, Choices{})
 		s.check(err)
 		tests = append(tests, in)
 		for _, in := range tests {
@@ -132,11 +132,11 @@ func TestExportsKeepTheirKeys(t *testing.T) {
 func TestEncryptedExportsWaitForTheirKey(t *testing.T) {
 	s := newOneNode(t)
 	s.keys.missing.Store(true)
-	if _, err := s.m.Test(t.Context(), "g", timeline.PointSpec{}, false); !errors.Is(err, secret.ErrNoKey) {
+	if _, err := s.m.Test(t.Context(), "g", timeline.PointSpec{}, Choices{}); !errors.Is(err, secret.ErrNoKey) {
 		t.Fatalf("a test failover without the key: %v", err)
 	}
 	s.keys.missing.Store(false)
-	in, err := s.m.Failover(t.Context(), "g", timeline.PointSpec{}, false)
+	in, err := s.m.Failover(t.Context(), "g", timeline.PointSpec{}, Choices{})
 	s.check(err)
 	s.store(in, 0, 'a')
 	s.m.idle(t.Context(), "g")

@@ -21,10 +21,10 @@ type failovers struct {
 	jobs      *jobs
 }
 
-// FailoverWith makes a point of the group the production of this node: the epoch
+// Failover makes a point of the group the production of this node: the epoch
 // is raised in the catalog first, then the disks are opened writable. The old
 // writer is refused from that moment on.
-func (fo *failovers) FailoverWith(ctx context.Context, id redoubt.GroupID, at timeline.PointSpec, c Choices) (*Instance, error) {
+func (fo *failovers) Failover(ctx context.Context, id redoubt.GroupID, at timeline.PointSpec, c Choices) (*Instance, error) {
 	g, unlock, err := fo.jobs.begin(ctx, id)
 	if err != nil {
 		return nil, err
@@ -37,10 +37,10 @@ func (fo *failovers) FailoverWith(ctx context.Context, id redoubt.GroupID, at ti
 	return fo.promote(ctx, g, catalog.JobUnplanned, kind, at, c)
 }
 
-// ChangeWith opens another point instead of the one that was failed over to. What
+// Change opens another point instead of the one that was failed over to. What
 // was written since the failover stays in the history, as a branch. After the
 // commit, the point must be named, and reverse replication stops.
-func (fo *failovers) ChangeWith(ctx context.Context, id redoubt.GroupID, at timeline.PointSpec, c Choices) (*Instance, error) {
+func (fo *failovers) Change(ctx context.Context, id redoubt.GroupID, at timeline.PointSpec, c Choices) (*Instance, error) {
 	defer fo.jobs.hold(id)()
 	g, unlock, err := fo.jobs.begin(ctx, id)
 	if err != nil {
@@ -63,7 +63,7 @@ func (fo *failovers) promote(ctx context.Context, g catalog.Group, job catalog.J
 	if err := fo.o.Store.RevealProduction(ctx, &g); err != nil { // a failover does not wait for an upgrade
 		fo.o.Logger.Error("the group was already failed over, and the writes to its production disks cannot be turned into recovery points; the new failover continues without those writes", "group", string(g.ID), "err", err, "hint", redoubt.Hint(err))
 	}
-	checked, err := fo.points.CheckPointWith(ctx, g, at, true, c)
+	checked, err := fo.points.CheckPoint(ctx, g, at, true, c)
 	if err != nil {
 		return nil, err
 	}
@@ -121,8 +121,8 @@ func (fo *failovers) known(g catalog.Group) (head redoubt.LSN, headTime, contact
 	return head, headTime, max(contact, headTime)
 }
 
-// CommitWith confirms the failover, which can then no longer be cancelled.
-func (fo *failovers) CommitWith(ctx context.Context, id redoubt.GroupID, c Choices) (catalog.Group, error) {
+// Commit confirms the failover, which can then no longer be cancelled.
+func (fo *failovers) Commit(ctx context.Context, id redoubt.GroupID, c Choices) (catalog.Group, error) {
 	g, unlock, err := fo.jobs.begin(ctx, id)
 	if err != nil {
 		return catalog.Group{}, err

@@ -11,7 +11,7 @@ import (
 
 func TestConditionalCancelSeesALateWrite(t *testing.T) {
 	s := newOneNode(t)
-	in, err := s.m.Failover(t.Context(), "g", timeline.PointSpec{}, false)
+	in, err := s.m.Failover(t.Context(), "g", timeline.PointSpec{}, Choices{})
 	s.check(err)
 	_, err = s.m.cancelIf(t.Context(), "g", func() {}, func(catalog.Group) error {
 		if in.Head().LSN != in.Point.LSN {

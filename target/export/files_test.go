@@ -152,7 +152,7 @@ func TestForeignWriteStartsAVerification(t *testing.T) {
 
 func TestDamagedTestCanBeCleanedUp(t *testing.T) {
 	s := newOneNode(t)
-	in, err := s.m.Test(t.Context(), "g", timeline.PointSpec{}, false)
+	in, err := s.m.Test(t.Context(), "g", timeline.PointSpec{}, Choices{})
 	s.check(err)
 	s.stop()
 	s.check(os.Remove(filepath.Join(in.dir, "disk-1.data")))

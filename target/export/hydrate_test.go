@@ -488,7 +488,7 @@ func TestOnlyProductionIsHydratedAutomatically(t *testing.T) {
 	s.options.Hydrate = HydrateAuto
 	s.stop()
 	s.start()
-	test, err := s.m.Test(s.Context(), "g", timeline.PointSpec{}, false)
+	test, err := s.m.Test(s.Context(), "g", timeline.PointSpec{}, Choices{})
 	s.check(err)
 	if _, ok := test.Hydration(); ok {
 		t.Error("a test failover is hydrated")

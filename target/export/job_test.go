@@ -46,7 +46,7 @@ func TestWaitingFailbackRefusesConflictingCommands(t *testing.T) {
 	s.check(err)
 	_, _, grow := s.m.Grow(t.Context(), "g", "d", 2<<20)
 	_, pause := s.m.Operate(t.Context(), "g", catalog.OpPause, "", "")
-	_, change := s.m.ChangeWith(t.Context(), "g", timeline.PointSpec{Position: in.Point}, Choices{})
+	_, change := s.m.Change(t.Context(), "g", timeline.PointSpec{Position: in.Point}, Choices{})
 	for name, err := range map[string]error{"grow": grow, "pause": pause, "change": change, "the check before a change": s.m.changeAllowed(t.Context(), s.group())} {
 		if !errors.Is(err, redoubt.ErrState) {
 			t.Errorf("%s: %v", name, err)

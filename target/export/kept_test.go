@@ -18,7 +18,7 @@ import (
 // continueAt replaces production with one that begins at a point.
 func (s *oneNode) continueAt(point redoubt.Position) *Instance {
 	s.Helper()
-	in, err := s.m.ChangeWith(s.Context(), "g", timeline.PointSpec{Position: point}, Choices{AllowUnreadable: true})
+	in, err := s.m.Change(s.Context(), "g", timeline.PointSpec{Position: point}, Choices{AllowUnreadable: true})
 	s.check(err)
 	return in
 }
@@ -49,7 +49,7 @@ func TestKeptCopyHealsTheHistory(t *testing.T) {
 	}
 
 	s.until("the deletion", func() bool { return gone(old.dir) })
-	test, err := s.m.Test(t.Context(), "g", timeline.PointSpec{}, false)
+	test, err := s.m.Test(t.Context(), "g", timeline.PointSpec{}, Choices{})
 	s.check(err)
 	if err := test.ReadDisk(1, got, 8*overlayBlock); err != nil || !bytes.Equal(got, want) {
 		t.Errorf("the newest point has other data, or %v", err)

@@ -18,7 +18,7 @@ const unpinTimeout = 10 * time.Second
 // there, also while its node is down. Production needs no pin: the catalog
 // keeps the point that was promoted.
 func (nd *node) pin(ctx context.Context, s *Spec) error {
-	return nd.setPin(ctx, catalog.SetPin{Group: s.Group, Pin: catalog.Pin{Name: s.ID, Kind: catalog.PinExport,
+	return nd.setPin(ctx, catalog.SetPin{Group: s.Group, Pin: timeline.Pin{Name: s.ID, Kind: timeline.PinExport,
 		Position: s.Point, Time: s.Time.UnixNano(), By: string(nd.o.ID)}})
 }
 
@@ -52,7 +52,7 @@ func (nd *node) removePin(ctx context.Context, id redoubt.GroupID, name string) 
 // pinBranch keeps the point that an orphan tail begins at, so that the tail can
 // be opened for as long as the source keeps it.
 func (nd *node) pinBranch(ctx context.Context, id redoubt.GroupID, name string, at redoubt.Position) error {
-	return nd.setPin(ctx, catalog.SetPin{Group: id, Pin: catalog.Pin{Name: name, Kind: catalog.PinOperator, Position: at, Time: nd.o.Now().UnixNano(), By: string(nd.o.ID)}})
+	return nd.setPin(ctx, catalog.SetPin{Group: id, Pin: timeline.Pin{Name: name, Kind: timeline.PinOperator, Position: at, Time: nd.o.Now().UnixNano(), By: string(nd.o.ID)}})
 }
 
 // UnpinBranch ends that, when the branch has been dropped.
@@ -85,6 +85,6 @@ func (nd *node) pinReplaced(ctx context.Context, id redoubt.GroupID, promoted re
 	if keptUntil := written.Add(c.Retention(id).Policy.Longest()); err != nil || g.Written(newest) == promoted || keptUntil.After(until) {
 		return err
 	}
-	return nd.setPin(ctx, catalog.SetPin{Group: id, Pin: catalog.Pin{Name: fmt.Sprintf("replaced-%d-%d", newest.Epoch, newest.LSN), Kind: catalog.PinOperator,
+	return nd.setPin(ctx, catalog.SetPin{Group: id, Pin: timeline.Pin{Name: fmt.Sprintf("replaced-%d-%d", newest.Epoch, newest.LSN), Kind: timeline.PinOperator,
 		Position: newest, Time: written.UnixNano(), Until: until.UnixNano(), By: string(nd.o.ID)}})
 }

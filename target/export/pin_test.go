@@ -17,14 +17,14 @@ func TestHoldsDoNotBlockTestFailovers(t *testing.T) {
 	holds.SetLimit(64)
 	for i := range catalog.MaxPins {
 		holds.Go(func() error {
-			_, err := node.Propose(t.Context(), catalog.SetPin{Group: "g", Pin: catalog.Pin{Name: fmt.Sprint("hold", i), Kind: catalog.PinHold, Position: at, Until: 1 << 62}})
+			_, err := node.Propose(t.Context(), catalog.SetPin{Group: "g", Pin: timeline.Pin{Name: fmt.Sprint("hold", i), Kind: timeline.PinHold, Position: at, Until: 1 << 62}})
 			return err
 		})
 	}
 	s.check(holds.Wait())
 	latest, err := timeline.ParsePoint("latest")
 	s.check(err)
-	in, err := s.m.Test(t.Context(), "g", latest, false)
+	in, err := s.m.Test(t.Context(), "g", latest, Choices{})
 	s.check(err)
 	s.check(s.m.pinBranch(t.Context(), "g", branchPin("1-after-1"), at))
 	if n := len(node.Catalog().Retention("g").Pins); n != catalog.MaxPins+2 {

@@ -47,9 +47,9 @@ type CheckedPoint struct {
 // pointChecks tests whether this node can serve a recovery point.
 type pointChecks struct{ *node }
 
-// CheckPointWith finds a recovery point and tests whether this node can serve it. If not, the error's hint
+// CheckPoint finds a recovery point and tests whether this node can serve it. If not, the error's hint
 // names the newest point that it can. With quick, the test ends after half a second.
-func (pc *pointChecks) CheckPointWith(ctx context.Context, g catalog.Group, at timeline.PointSpec, quick bool, c Choices) (CheckedPoint, error) {
+func (pc *pointChecks) CheckPoint(ctx context.Context, g catalog.Group, at timeline.PointSpec, quick bool, c Choices) (CheckedPoint, error) {
 	if err := pc.checkKey(g); err != nil {
 		return CheckedPoint{}, err
 	}
@@ -83,7 +83,7 @@ func (pc *pointChecks) CheckPointWith(ctx context.Context, g catalog.Group, at t
 	return p, withAdvice("open the disks of group", g.ID, err, advice)
 }
 
-// CheckNewest is CheckPointWith for a planned failover, which has no choice of points and no override.
+// CheckNewest is CheckPoint for a planned failover, which has no choice of points and no override.
 func (pc *pointChecks) CheckNewest(ctx context.Context, g catalog.Group, quick bool) error {
 	return pc.checkStrictly(ctx, g, timeline.PointSpec{}, quick)
 }

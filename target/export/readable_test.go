@@ -14,7 +14,7 @@ func TestNodeWithoutKeyFencesNothing(t *testing.T) {
 	if err := s.m.CheckNewest(t.Context(), s.group(), false); !errors.Is(err, secret.ErrNoKey) {
 		t.Errorf("the check for a planned failover returned %v", err)
 	}
-	_, err := s.m.Failover(AllowUnreadable(t.Context(), true), "g", timeline.PointSpec{}, false)
+	_, err := s.m.Failover(t.Context(), "g", timeline.PointSpec{}, Choices{AllowUnreadable: true})
 	if epoch := s.group().Epoch; !errors.Is(err, secret.ErrNoKey) || epoch != 1 {
 		t.Errorf("the failover returned %v, and the group is in epoch %d", err, epoch)
 	}

@@ -18,7 +18,7 @@ type oldNode struct {
 
 func newOldNode(t *testing.T, unstoredWrite bool, sinceTakeover time.Duration) oldNode {
 	s, now := newOneNode(t), time.Now()
-	_, err := s.m.Failover(t.Context(), "g", timeline.PointSpec{}, false)
+	_, err := s.m.Failover(t.Context(), "g", timeline.PointSpec{}, Choices{})
 	s.check(err)
 	s.m.idle(t.Context(), "g")
 	s.options.Now = func() time.Time { return now }

@@ -61,10 +61,10 @@ type Resync struct {
 	Hashed   bool        // what differs is found by comparing hashes; Bytes is what was found
 }
 
-// ReverseWith begins reverse replication to the group's source and returns once
+// Reverse begins reverse replication to the group's source and returns once
 // the old primary has answered and what differs is known. The comparison that follows
 // no longer gives way to clients.
-func (fb *failbacks) ReverseWith(ctx context.Context, id redoubt.GroupID, c Choices) (Resync, error) {
+func (fb *failbacks) Reverse(ctx context.Context, id redoubt.GroupID, c Choices) (Resync, error) {
 	if p, err := fb.registry.production(id); err == nil {
 		p.proofAwaited.Store(true)
 	}

@@ -186,7 +186,7 @@ func TestSmallWritesHealLostSectors(t *testing.T) {
 	s.distrustProduction() // Otherwise its copy would supply the lost data.
 	change := func(from *Instance) *Instance {
 		s.until("the commit", func() bool { return s.group().Committed == from.Head() })
-		in, err := s.m.ChangeWith(t.Context(), "g", timeline.PointSpec{Position: from.Head()}, Choices{AllowUnreadable: true})
+		in, err := s.m.Change(t.Context(), "g", timeline.PointSpec{Position: from.Head()}, Choices{AllowUnreadable: true})
 		s.check(err)
 		return in
 	}

@@ -156,10 +156,10 @@ func (s *oneNode) group() catalog.Group {
 // failOver opens the latest point as production and commits it.
 func (s *oneNode) failOver() *Instance {
 	s.Helper()
-	in, err := s.m.Failover(s.Context(), "g", timeline.PointSpec{}, false)
+	in, err := s.m.Failover(s.Context(), "g", timeline.PointSpec{}, Choices{})
 	s.check(err)
 	if s.group().State == catalog.StateFailoverCommitPending {
-		_, err = s.m.Commit(s.Context(), "g")
+		_, err = s.m.Commit(s.Context(), "g", Choices{})
 		s.check(err)
 	}
 	return in

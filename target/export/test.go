@@ -28,10 +28,10 @@ type testFailovers struct {
 	numbering sync.Mutex // held while an ID is chosen
 }
 
-// TestWith opens a point of the group beside production: writable, with an overlay
+// Test opens a point of the group beside production: writable, with an overlay
 // of its own. It changes nothing of the group's production, replication or
 // history. The caller ends it with Cleanup.
-func (tf *testFailovers) TestWith(ctx context.Context, id redoubt.GroupID, at timeline.PointSpec, c Choices) (*Instance, error) {
+func (tf *testFailovers) Test(ctx context.Context, id redoubt.GroupID, at timeline.PointSpec, c Choices) (*Instance, error) {
 	if c.Label != "" {
 		unlock, err := tf.lock(ctx, id)
 		if err != nil {
@@ -64,7 +64,7 @@ func (tf *testFailovers) test(ctx context.Context, id redoubt.GroupID, at timeli
 	if err := g.Permits(catalog.OpTestFailover); err != nil {
 		return nil, err
 	}
-	checked, err := tf.points.CheckPointWith(ctx, g, at, true, c)
+	checked, err := tf.points.CheckPoint(ctx, g, at, true, c)
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +99,7 @@ func (tf *testFailovers) reserve(s *Spec) error {
 			return err
 		}
 		// An older program left no number, and a restored node has an old one.
-		if len(taken) == 0 && !slices.ContainsFunc(pins, func(p catalog.Pin) bool { return p.Name == s.ID }) {
+		if len(taken) == 0 && !slices.ContainsFunc(pins, func(p timeline.Pin) bool { return p.Name == s.ID }) {
 			break
 		}
 	}

@@ -27,20 +27,20 @@ func TestUnstoredWritesAreKept(t *testing.T) {
 			s.start()
 		},
 		"by a change after the commit": func(s *oneNode, in *Instance) {
-			_, err := s.m.Commit(s.Context(), "g")
+			_, err := s.m.Commit(s.Context(), "g", Choices{})
 			s.check(err)
-			_, err = s.m.Change(s.Context(), "g", timeline.PointSpec{Position: in.Point}, false)
+			_, err = s.m.Change(s.Context(), "g", timeline.PointSpec{Position: in.Point}, Choices{})
 			s.check(err)
 		},
 		"by a change of the point": func(s *oneNode, _ *Instance) {
-			_, err := s.m.Change(s.Context(), "g", timeline.PointSpec{}, false)
+			_, err := s.m.Change(s.Context(), "g", timeline.PointSpec{}, Choices{})
 			s.check(err)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newOneNode(t)
-			in, err := s.m.Failover(t.Context(), "g", timeline.PointSpec{}, false)
+			in, err := s.m.Failover(t.Context(), "g", timeline.PointSpec{}, Choices{})
 			s.check(err)
 			s.store(in, 0, 'a')
 			s.m.idle(t.Context(), "g")
@@ -76,7 +76,7 @@ func TestUnstoredWritesAreKept(t *testing.T) {
 // After a cancel, the last write is either stored or kept, and never both.
 func TestCancelLosesNoWrite(t *testing.T) {
 	s := newOneNode(t)
-	in, err := s.m.Failover(t.Context(), "g", timeline.PointSpec{}, false)
+	in, err := s.m.Failover(t.Context(), "g", timeline.PointSpec{}, Choices{})
 	s.check(err)
 	s.store(in, 0, 'a')
 	s.write(in, 1, 'b')
@@ -93,7 +93,7 @@ func TestCancelLosesNoWrite(t *testing.T) {
 func TestUnstoredWritesNeedTheirOwnBase(t *testing.T) {
 	s := newOneNode(t)
 	s.cut.Store(true)
-	in, err := s.m.Failover(t.Context(), "g", timeline.PointSpec{}, false)
+	in, err := s.m.Failover(t.Context(), "g", timeline.PointSpec{}, Choices{})
 	s.check(err)
 	s.write(in, 1, 'b')
 	s.stop()
@@ -116,7 +116,7 @@ func TestUnstoredWritesNeedTheirOwnBase(t *testing.T) {
 
 func TestTestFailoverNeedsItsOwnBase(t *testing.T) {
 	s := newOneNode(t)
-	in, err := s.m.Test(t.Context(), "g", timeline.PointSpec{}, false)
+	in, err := s.m.Test(t.Context(), "g", timeline.PointSpec{}, Choices{})
 	s.check(err)
 	s.stop()
 	spec, err := readSpec(in.dir)

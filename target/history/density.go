@@ -103,7 +103,7 @@ func (l *Listing) pointsBefore(ns int64, lsn redoubt.LSN) (n uint64) {
 	return n
 }
 
-func keptBefore(kept []catalog.Kept, ns int64) int {
+func keptBefore(kept []timeline.Kept, ns int64) int {
 	return sort.Search(len(kept), func(i int) bool { return kept[i].Time >= ns })
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // The History has no shards: all of this is answered by the catalog.
@@ -15,7 +16,7 @@ func TestDensityOfAMillionSegments(t *testing.T) {
 	at := func(i int) time.Time { return time.Unix(1.7e9+32*int64(i), 0) }
 	h, do := written(t, n, at)
 	g, _ := h.o.Catalog.Group("g")
-	do(catalog.OpenGap{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, After: n, Cause: catalog.GapOverflow, Now: at(n).UnixNano()})
+	do(catalog.OpenGap{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, After: n, Cause: timeline.GapOverflow, Now: at(n).UnixNano()})
 	hidden := at(n + 10).UnixNano()
 	do(catalog.CommitSegments{Batches: []catalog.SegmentBatch{{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, Segments: []catalog.Segment{{Epoch: 1, Ordinal: n,
 		First: n + 1, Last: n + 5, FirstTime: hidden, LastTime: hidden, K: 1, Nodes: []redoubt.NodeID{"t1"}, Size: 9, ShardSize: 9, Stored: 1}}}}})
@@ -47,7 +48,7 @@ func TestDensityOfAMillionSegments(t *testing.T) {
 func TestManyBookmarksAreOneForEachBucket(t *testing.T) {
 	at := func(i int) time.Time { return time.Unix(1.7e9+int64(i), 0) }
 	h, do := written(t, 1000, at)
-	marks := make([]catalog.Bookmark, 1000)
+	marks := make([]timeline.Bookmark, 1000)
 	for i := range marks {
 		marks[i].Position, marks[i].Time, marks[i].Name = redoubt.Position{Epoch: 1, LSN: redoubt.LSN(i + 1)}, at(i).UnixNano(), "hourly"
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // maxBookmarks is how many of a range Events lists; of more, the newest of each bucket.
@@ -78,7 +79,7 @@ func (c *census) bookmarks(b Buckets) (out []Event) {
 	if past.Baseline == 0 {
 		return nil
 	}
-	all := past.Marked(c.path, math.MaxInt, func(m *catalog.Bookmark) bool { return m.Time >= b.From && m.Time < b.To })
+	all := past.Marked(c.path, math.MaxInt, func(m *timeline.Bookmark) bool { return m.Time >= b.From && m.Time < b.To })
 	bucket := b.To // when that of the last one listed begins
 	for _, m := range all {
 		if len(all) > maxBookmarks && m.Time >= bucket {

@@ -19,7 +19,7 @@ type Listing struct {
 	g    catalog.Group
 	r    catalog.Retention
 	lock catalog.Lock
-	gaps []catalog.Gap
+	gaps []timeline.Gap
 	now  int64
 	runs []run // the newest first
 
@@ -33,9 +33,9 @@ type Listing struct {
 // are points, or single ones: cuts, and the points below the horizon of retention.
 type run struct {
 	epoch    redoubt.Epoch
-	from, to redoubt.LSN    // that are points, of the segments
-	last     uint64         // ordinal of the newest segment
-	kept     []catalog.Kept // single points; nil: segments
+	from, to redoubt.LSN     // that are points, of the segments
+	last     uint64          // ordinal of the newest segment
+	kept     []timeline.Kept // single points; nil: segments
 	n        int
 	newer    int // points in the runs before this one
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // written is a History of a group that wrote a segment of one write each time that
@@ -98,7 +99,7 @@ func TestPointsBesideAGap(t *testing.T) {
 		}
 	}
 	g, _ := h.o.Catalog.Group("g")
-	do(catalog.OpenGap{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, After: 10, Cause: catalog.GapOverflow, Now: begin.UnixNano()})
+	do(catalog.OpenGap{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, After: 10, Cause: timeline.GapOverflow, Now: begin.UnixNano()})
 	add(10, 11, 15, 0)
 	older := []redoubt.LSN{10, 10, 9, 9, 8, 8, 7, 7, 6, 6, 5, 5, 4, 4, 3, 3, 2, 2, 1, 1}
 	check(older...)

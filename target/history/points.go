@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // Point is the end of a segment; every LSN from First on is a recovery point
@@ -80,7 +81,7 @@ func (l *Listing) point(sg *catalog.Segment, at redoubt.Position, t int64) Point
 	p := Point{Position: at, Time: t, First: at.LSN, Since: t, Bytes: sg.Size, Degraded: bits.OnesCount64(sg.Stored) < int(sg.K)+int(sg.M),
 		Tier: l.r.Policy.Names()[l.r.Policy.TierOf(t, l.now)+1]}
 	if l.lock.Has(at) {
-		p.Tier = "lock " + catalog.FormatSpan(l.lock.Period)
+		p.Tier = "lock " + timeline.FormatSpan(l.lock.Period)
 	}
 	for _, pin := range l.r.Pins {
 		if pin.Position == at {
@@ -118,7 +119,7 @@ func (l *Listing) name(p *Point) {
 
 // Bookmarks lists the bookmarks on the history that leads to the current state
 // whose points are there, newest first, at most limit of them.
-func (h *History) Bookmarks(ctx context.Context, id redoubt.GroupID, limit int) ([]catalog.Bookmark, error) {
+func (h *History) Bookmarks(ctx context.Context, id redoubt.GroupID, limit int) ([]timeline.Bookmark, error) {
 	if _, err := h.CurrentGroup(ctx, id); err != nil {
 		return nil, err
 	}
@@ -126,12 +127,12 @@ func (h *History) Bookmarks(ctx context.Context, id redoubt.GroupID, limit int) 
 	if past.Baseline == 0 {
 		return nil, nil
 	}
-	return past.Marked(past.Lineage.Path(past.Committed), limit, func(*catalog.Bookmark) bool { return true }), nil
+	return past.Marked(past.Lineage.Path(past.Committed), limit, func(*timeline.Bookmark) bool { return true }), nil
 }
 
 // Gaps returns the ranges without points on the history that leads to the
 // current state, the newest first.
-func (h *History) Gaps(id redoubt.GroupID) ([]catalog.Gap, error) {
+func (h *History) Gaps(id redoubt.GroupID) ([]timeline.Gap, error) {
 	if _, err := h.Group(id); err != nil {
 		return nil, err
 	}

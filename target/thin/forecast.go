@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/target/peers"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // Forecast says whether the nodes have room for the history that a policy asks for.
@@ -84,7 +84,7 @@ func predict(bands []band, now int64, free uint64) Forecast {
 }
 
 // forecast predicts the growth of one group under a policy.
-func (th *Thinner) forecast(ctx context.Context, id redoubt.GroupID, policy catalog.Policy) (Forecast, error) {
+func (th *Thinner) forecast(ctx context.Context, id redoubt.GroupID, policy timeline.Policy) (Forecast, error) {
 	all, free, err := th.growths(ctx, id, &policy)
 	if len(th.fullNodes()) > 0 { // The space of the others does not make up for it.
 		free = 0
@@ -107,7 +107,7 @@ type growth struct {
 }
 
 // growths predicts the growth of all groups. The group id, if any, is taken to have the given policy.
-func (th *Thinner) growths(ctx context.Context, id redoubt.GroupID, policy *catalog.Policy) (all []growth, free uint64, err error) {
+func (th *Thinner) growths(ctx context.Context, id redoubt.GroupID, policy *timeline.Policy) (all []growth, free uint64, err error) {
 	if free, err = th.freeBytes(ctx); err != nil {
 		return nil, 0, err
 	}
@@ -144,7 +144,7 @@ func share(all []growth, free uint64) {
 	}
 }
 
-func bandsOf(p catalog.Policy, ts []Tier, now int64) []band {
+func bandsOf(p timeline.Policy, ts []Tier, now int64) []band {
 	reach := []time.Duration{p.Every}
 	for _, t := range p.Tiers {
 		reach = append(reach, t.For)

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // A history grows band by band at what a day of each costs; what is not reached
@@ -32,7 +32,7 @@ func TestPredict(t *testing.T) {
 	if f := predict(young, 0, 1<<30); f.Short || f.Rate != 0 {
 		t.Errorf("too little history: %+v", f)
 	}
-	policy := catalog.Policy{Every: day}
+	policy := timeline.Policy{Every: day}
 	copied := []Tier{{Bytes: 1<<40 + 500, copied: 1 << 40, Oldest: int64(day / 2)}}
 	if f := predict(bandsOf(policy, copied, int64(day)), 0, 1<<30); f.Short || f.Rate < 999 || f.Rate > 1001 {
 		t.Errorf("the first copy counts as growth: %+v", f)

@@ -97,7 +97,7 @@ func (h *compactedHistory) drop(n int) {
 }
 
 func (h *compactedHistory) lines() *lines {
-	l := &lines{past: h.past, policy: catalog.DefaultPolicy(), now: h.now}
+	l := &lines{past: h.past, policy: timeline.DefaultPolicy(), now: h.now}
 	for i, f := range h.past.Lineage {
 		track := timeline.Track{Epoch: f.Epoch, Horizon: h.past.Heads[i] + 1}
 		for _, p := range h.points() {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // LockCost estimates the space that a group takes under a retention lock.
@@ -36,10 +37,10 @@ func (th *Thinner) LockCost(ctx context.Context, id redoubt.GroupID, l *catalog.
 
 // withLock adds to a policy the tiers by which the lock reaches further back. The result is only
 // for forecasts, because its steps may not be multiples of each other.
-func withLock(p catalog.Policy, l *catalog.Lock) catalog.Policy {
+func withLock(p timeline.Policy, l *catalog.Lock) timeline.Policy {
 	for _, t := range l.Tiers {
 		if t.Step > 0 && t.For > p.Longest() {
-			p.Tiers = append(slices.Clip(p.Tiers), catalog.Tier{Step: t.Step, For: t.For})
+			p.Tiers = append(slices.Clip(p.Tiers), timeline.Tier{Step: t.Step, For: t.For})
 		}
 	}
 	return p

@@ -20,11 +20,11 @@ type outlook struct {
 	branches []redoubt.Stretch
 	keep     map[redoubt.Epoch][]timeline.Staying // older than dense, rising; see Timeline.Sift
 	drop     map[redoubt.Epoch][]redoubt.LSN
-	marks    []catalog.Mark // bookmarks that come below the horizon
+	marks    []timeline.Mark // bookmarks that come below the horizon
 }
 
 // decide applies policy (nil: the group's) to what the catalog knows.
-func (th *Thinner) decide(ctx context.Context, id redoubt.GroupID, policy *catalog.Policy, now int64) (*outlook, error) {
+func (th *Thinner) decide(ctx context.Context, id redoubt.GroupID, policy *timeline.Policy, now int64) (*outlook, error) {
 	g, err := th.o.History.Group(id)
 	if err != nil {
 		return nil, err
@@ -44,7 +44,7 @@ func (th *Thinner) decide(ctx context.Context, id redoubt.GroupID, policy *catal
 }
 
 // newMarks finds the bookmarks that come below the horizon.
-func (th *Thinner) newMarks(o *outlook) (out []catalog.Mark) {
+func (th *Thinner) newMarks(o *outlook) (out []timeline.Mark) {
 	for _, f := range o.g.Lineage {
 		head, ok := th.o.Catalog.Head(o.g.ID, f.Epoch)
 		if !ok {
@@ -52,12 +52,12 @@ func (th *Thinner) newMarks(o *outlook) (out []catalog.Mark) {
 		}
 		// What is below the horizon already is in the catalog's retention, or gone.
 		st := redoubt.Stretch{Epoch: f.Epoch, From: max(f.At, o.r.Track(f.Epoch).Horizon, 1) - 1, To: head}
-		bs := th.o.Catalog.Bookmarks(o.g.ID, st, catalog.MaxBookmarks, func(b *catalog.Bookmark) bool {
+		bs := th.o.Catalog.Bookmarks(o.g.ID, st, catalog.MaxBookmarks, func(b *timeline.Bookmark) bool {
 			_, overlay := timeline.ParseOverlayMark(b.Name) // Timeline.Keep keeps these only while they are needed
 			return b.Time < o.dense && !overlay
 		})
 		for _, b := range slices.Backward(bs) {
-			if m := (catalog.Mark{Position: b.Position, Time: b.Time, Name: b.Name}); !slices.Contains(o.r.Marks, m) {
+			if m := (timeline.Mark{Position: b.Position, Time: b.Time, Name: b.Name}); !slices.Contains(o.r.Marks, m) {
 				out = append(out, m)
 			}
 		}
@@ -94,7 +94,7 @@ func (o *outlook) changes(ctx context.Context, th *Thinner) (out []catalog.Track
 		}
 		for _, k := range o.keep[f.Epoch] {
 			if l := k.Position.LSN; l >= old.Horizon && l < c.Horizon {
-				c.Keep = append(c.Keep, catalog.Kept{LSN: l, Time: k.Time})
+				c.Keep = append(c.Keep, timeline.Kept{LSN: l, Time: k.Time})
 			}
 		}
 		n, _ := slices.BinarySearch(o.drop[f.Epoch], keepFrom)
@@ -120,11 +120,11 @@ func (o *outlook) tracksAfter(changes []catalog.TrackChange) (out timeline.Track
 }
 
 // marksKept returns the new bookmarks that stay.
-func (o *outlook) marksKept(changes []catalog.TrackChange) (out []catalog.Mark) {
+func (o *outlook) marksKept(changes []catalog.TrackChange) (out []timeline.Mark) {
 	for _, m := range o.marks {
 		for _, c := range changes {
 			belowHorizon := c.Epoch == m.Position.Epoch && m.Position.LSN < c.Horizon
-			if belowHorizon && slices.ContainsFunc(c.Keep, func(k catalog.Kept) bool { return k.LSN == m.Position.LSN }) {
+			if belowHorizon && slices.ContainsFunc(c.Keep, func(k timeline.Kept) bool { return k.LSN == m.Position.LSN }) {
 				out = append(out, m)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/peers"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // Loop keeps the history of the groups that this node owns as their policies
@@ -158,7 +159,7 @@ func (th *Thinner) Begin(ctx context.Context, id redoubt.GroupID) (bool, error) 
 
 // setDefault gives a group for which no operator chose a policy that of the site, else this node's.
 func (th *Thinner) setDefault(ctx context.Context, g *catalog.Group) (err error) {
-	var p *catalog.Policy
+	var p *timeline.Policy
 	if th.o.Allotted != nil {
 		if p, err = th.o.Allotted(th.o.Catalog, g); err != nil {
 			return err

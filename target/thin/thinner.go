@@ -19,6 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt/target/peers"
 	"github.com/redoubt-dr/redoubt/target/shards"
 	"github.com/redoubt-dr/redoubt/target/view"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // The methods that nodes call on one another.
@@ -53,7 +54,7 @@ type Options struct {
 	// Put makes what is left of the segment old durable, with as many shards as old has.
 	Put func(ctx context.Context, sr index.Series, old *catalog.Segment, left *ship.Delta) (catalog.Segment, error)
 
-	Policy *catalog.Policy // of groups for which no operator chose one; nil: catalog.DefaultPolicy
+	Policy *timeline.Policy // of groups for which no operator chose one; nil: timeline.DefaultPolicy
 	Tick   time.Duration
 	Every  time.Duration          // between two passes of a group
 	Answer time.Duration          // for which all nodes are waited for to say what they read
@@ -62,7 +63,7 @@ type Options struct {
 	Free   func() (uint64, error) // bytes that this node has left
 
 	// Allotted returns what site policies give a group in place of Policy; nil, and a nil result: nothing.
-	Allotted func(*catalog.Catalog, *catalog.Group) (*catalog.Policy, error)
+	Allotted func(*catalog.Catalog, *catalog.Group) (*timeline.Policy, error)
 	// Leader returns the cluster's leader, which prunes locked groups, or "" if there is none.
 	Leader func() redoubt.NodeID
 	// Collect frees the shards on this node that are no longer needed.

@@ -34,7 +34,7 @@ func (th *Thinner) Tiers(ctx context.Context, id redoubt.GroupID) ([]Tier, error
 	return th.tiers(ctx, &g, &r, th.o.History.Clock(&g))
 }
 
-func newTiers(p catalog.Policy) (out []Tier) {
+func newTiers(p timeline.Policy) (out []Tier) {
 	for _, name := range p.Names() {
 		out = append(out, Tier{Name: name})
 	}
@@ -100,7 +100,7 @@ func (th *Thinner) eachPack(g *catalog.Group, fn func(*catalog.Pack, *catalog.Se
 
 // Preview is what a policy would do to a group's history now.
 type Preview struct {
-	Policy catalog.Policy
+	Policy timeline.Policy
 	Now    int64 // the time that retention reckons with
 	Keep   []PreviewKeep
 	Drop   []PreviewDrop
@@ -126,7 +126,7 @@ type PreviewDrop struct {
 
 // Preview says what the policy (nil: the group's own) keeps and drops, why, and
 // what it costs. It changes nothing.
-func (th *Thinner) Preview(ctx context.Context, id redoubt.GroupID, policy *catalog.Policy) (*Preview, error) {
+func (th *Thinner) Preview(ctx context.Context, id redoubt.GroupID, policy *timeline.Policy) (*Preview, error) {
 	g, err := th.o.History.CurrentGroup(ctx, id)
 	if err != nil {
 		return nil, err

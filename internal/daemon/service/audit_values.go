@@ -16,11 +16,11 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster"
-	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 	sitelink "github.com/redoubt-dr/redoubt/link"
 	"github.com/redoubt-dr/redoubt/plan"
 	"github.com/redoubt-dr/redoubt/policy"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // isSecret reports whether a field's value must stay out of the log. Mark such fields with
@@ -151,7 +151,7 @@ func (s *Service) siteSetting(ctx context.Context, name string, request any) (st
 		return describeLock(c, redoubt.GroupID(name)), true
 	case *adminv1.SetLockSettingsRequest:
 		v := c.LockSettings()
-		return fmt.Sprintf("max=%s grace=%s interval=%s", catalog.FormatSpan(v.Max), catalog.FormatSpan(v.Grace), catalog.FormatSpan(v.Interval)), true
+		return fmt.Sprintf("max=%s grace=%s interval=%s", timeline.FormatSpan(v.Max), timeline.FormatSpan(v.Grace), timeline.FormatSpan(v.Interval)), true
 	case *adminv1.PutPolicyRequest, *adminv1.DeletePolicyRequest:
 		p, _ := s.GetPolicy(ctx, &adminv1.GetPolicyRequest{Name: name + documentName(request)})
 		return string(p.GetText()), true

@@ -16,7 +16,6 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/restore/bisect"
@@ -255,7 +254,7 @@ func (s *pointSearch) pin(ctx context.Context, p redoubt.Position) (name string,
 	} else if ok && endsSooner(admin.ToNanos(until), old.Until) {
 		return name, admin.FromNanos(old.Until), nil
 	}
-	if _, err = (&retention{target: s.Target}).setPin(ctx, catalog.PinOperator, string(s.group), name, at, until); err != nil {
+	if _, err = (&retention{target: s.Target}).setPin(ctx, timeline.PinOperator, string(s.group), name, at, until); err != nil {
 		return "", nil, err
 	}
 	return name, until, nil

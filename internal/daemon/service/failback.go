@@ -25,7 +25,7 @@ func (s *failovers) ReverseReplicate(ctx context.Context, r *adminv1.ReverseRepl
 	if err := s.checkRescue(ctx, id); err != nil {
 		return nil, err
 	}
-	p, err := s.target.Exports.ReverseWith(asked(ctx), id, export.Choices{AllowUnreadable: r.GetAllowUnreadable()})
+	p, err := s.target.Exports.Reverse(asked(ctx), id, export.Choices{AllowUnreadable: r.GetAllowUnreadable()})
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +126,7 @@ func (t *Target) wasRemoved(node string) bool {
 
 // Resynchronise begins an epoch in which the source ships what differs.
 func (s *failovers) Resynchronise(ctx context.Context, r *adminv1.ResynchroniseRequest) (*adminv1.ResynchroniseResponse, error) {
-	g, err := s.target.Store.ResyncWith(ctx, redoubt.GroupID(r.GetGroup()), r.GetHost())
+	g, err := s.target.Store.Resync(ctx, redoubt.GroupID(r.GetGroup()), r.GetHost())
 	if err != nil {
 		return nil, err
 	}

@@ -135,10 +135,10 @@ func (s *failovers) undoFailback(ctx context.Context, id redoubt.GroupID, epoch 
 	if g, _ := s.target.Node.Catalog().Group(id); g.Epoch != epoch+1 {
 		return moved
 	}
-	if _, err := s.target.Exports.CommitWith(ctx, id, export.Choices{}); err != nil {
+	if _, err := s.target.Exports.Commit(ctx, id, export.Choices{}); err != nil {
 		return err
 	}
-	_, err = s.target.Exports.ReverseWith(ctx, id, export.Choices{})
+	_, err = s.target.Exports.Reverse(ctx, id, export.Choices{})
 	return err
 }
 

@@ -64,7 +64,7 @@ func (s *failovers) UnplannedFailover(ctx context.Context, r *adminv1.UnplannedF
 		return nil, err
 	}
 	warnings := s.possibleLoss(id)
-	in, err := s.target.Exports.FailoverWith(asked(ctx), id, at, export.Choices{AllowUnreadable: r.GetAllowUnreadable(), Hydrate: r.GetHydrate()})
+	in, err := s.target.Exports.Failover(asked(ctx), id, at, export.Choices{AllowUnreadable: r.GetAllowUnreadable(), Hydrate: r.GetHydrate()})
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +151,7 @@ func (s *failovers) ChangeRecoveryPoint(ctx context.Context, r *adminv1.ChangeRe
 	if err := s.target.Dispatcher.Expect(ctx, id, !r.GetNoMachine()); err != nil {
 		return nil, err
 	}
-	in, err := s.target.Exports.ChangeWith(asked(ctx), id, at, export.Choices{AllowUnreadable: r.GetAllowUnreadable(), Hydrate: r.GetHydrate()})
+	in, err := s.target.Exports.Change(asked(ctx), id, at, export.Choices{AllowUnreadable: r.GetAllowUnreadable(), Hydrate: r.GetHydrate()})
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +162,7 @@ func (s *failovers) ChangeRecoveryPoint(ctx context.Context, r *adminv1.ChangeRe
 
 // CommitFailover confirms the failover, which can then no longer be cancelled.
 func (s *failovers) CommitFailover(ctx context.Context, r *adminv1.CommitFailoverRequest) (*adminv1.CommitFailoverResponse, error) {
-	g, err := s.target.Exports.CommitWith(asked(ctx), redoubt.GroupID(r.GetGroup()), export.Choices{AllowUnreadable: r.GetAllowUnreadable()})
+	g, err := s.target.Exports.Commit(asked(ctx), redoubt.GroupID(r.GetGroup()), export.Choices{AllowUnreadable: r.GetAllowUnreadable()})
 	if errors.Is(err, export.ErrUnreadable) { // The node that serves the disks may have a complete copy of its own.
 		if c, _ := s.peers.writer(ctx, redoubt.GroupID(r.GetGroup())); c != nil {
 			defer c.Close()

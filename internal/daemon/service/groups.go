@@ -131,7 +131,7 @@ func (s *groups) GrowDisk(ctx context.Context, r *adminv1.GrowDiskRequest) (*adm
 	if err != nil {
 		return nil, err
 	}
-	o, err := g.GrowWith(ctx, r.GetDisk(), source.GrowOptions{Size: r.GetSize(), Zero: r.GetZero()})
+	o, err := g.Grow(ctx, r.GetDisk(), source.GrowOptions{Size: r.GetSize(), Zero: r.GetZero()})
 	if err != nil {
 		return nil, err
 	}

@@ -12,11 +12,12 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/monitor/events"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // LockRetention sets or extends a group's lock, and reports what that costs.
 func (s *retention) LockRetention(ctx context.Context, r *adminv1.LockRetentionRequest) (*adminv1.LockRetentionResponse, error) {
-	period, err := catalog.ParseSpan(r.GetPeriod())
+	period, err := timeline.ParseSpan(r.GetPeriod())
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +71,7 @@ func (s *retention) SetLockSettings(ctx context.Context, r *adminv1.SetLockSetti
 	v := s.target.Node.Catalog().LockSettings()
 	set := func(field *time.Duration, text string) {
 		if err == nil && text != "" {
-			*field, err = catalog.ParseSpan(text)
+			*field, err = timeline.ParseSpan(text)
 		}
 	}
 	set(&v.Max, r.GetMax())
@@ -140,9 +141,9 @@ func describeLock(c *catalog.Catalog, id redoubt.GroupID) string {
 	case !ok:
 		return ""
 	case l.InGrace():
-		return fmt.Sprintf("%s (%s), in its grace period", catalog.FormatSpan(l.Period), l.Policy())
+		return fmt.Sprintf("%s (%s), in its grace period", timeline.FormatSpan(l.Period), l.Policy())
 	}
-	return fmt.Sprintf("%s (%s), firm", catalog.FormatSpan(l.Period), l.Policy())
+	return fmt.Sprintf("%s (%s), firm", timeline.FormatSpan(l.Period), l.Policy())
 }
 
 // lockActivities makes the event log record each change of a group's lock, whatever caused it.

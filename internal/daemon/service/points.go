@@ -174,7 +174,7 @@ func (s *points) ListBookmarks(ctx context.Context, r *adminv1.ListBookmarksRequ
 	return out, nil
 }
 
-func bookmark(b *catalog.Bookmark) *adminv1.Bookmark {
+func bookmark(b *timeline.Bookmark) *adminv1.Bookmark {
 	out := &adminv1.Bookmark{Name: b.Name, Epoch: uint64(b.Position.Epoch), Lsn: uint64(b.Position.LSN), Time: stamp(time.Unix(0, b.Time)), AppConsistent: b.App}
 	if !b.Set.IsZero() {
 		out.Set = b.Set.String()

@@ -164,7 +164,7 @@ func (p *preflight) checkPoint(ctx context.Context) {
 		p.fail("point", err)
 		return
 	}
-	point, err := p.target.Exports.CheckPointWith(ctx, p.g, at, false, export.Choices{AllowUnreadable: p.request.GetAllowUnreadable()})
+	point, err := p.target.Exports.CheckPoint(ctx, p.g, at, false, export.Choices{AllowUnreadable: p.request.GetAllowUnreadable()})
 	if err != nil {
 		p.fail("point", err)
 		return

@@ -6,10 +6,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
 	"github.com/redoubt-dr/redoubt/internal/site/health"
 	"github.com/redoubt-dr/redoubt/target/export"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // A remedy is a deletion that a hint recommends. The site may delay it, and the operator may have
@@ -88,7 +88,7 @@ func (s *heldRequests) adviseOn(m remedy, hint string) string {
 		}
 		return hint + "; " + text // It may not be enough, or not come soon enough.
 	case rules.Delay > 0 && !m.undelayed:
-		return hint + "; this site delays deletions by " + catalog.FormatSpan(rules.Delay) + "; " + rules.SkipHint("ID")
+		return hint + "; this site delays deletions by " + timeline.FormatSpan(rules.Delay) + "; " + rules.SkipHint("ID")
 	}
 	return hint
 }

@@ -18,6 +18,7 @@ import (
 	registry "github.com/redoubt-dr/redoubt/internal/daemon/groups"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
 	"github.com/redoubt-dr/redoubt/internal/site/calls"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // This file deals with calls that are repeated. There are two kinds:
@@ -179,7 +180,7 @@ func hasResult(c *catalog.Catalog, command catalog.Command) bool {
 		return now.Set && now.Policy.Equal(cmd.Policy)
 	case catalog.SetPin:
 		g, _ := c.Group(cmd.Group)
-		return slices.ContainsFunc(c.Retention(cmd.Group).Pins, func(p catalog.Pin) bool {
+		return slices.ContainsFunc(c.Retention(cmd.Group).Pins, func(p timeline.Pin) bool {
 			return p.Name == cmd.Pin.Name && p.Kind == cmd.Pin.Kind && p.Until == cmd.Pin.Until && p.Position == g.Written(cmd.Pin.Position)
 		})
 	case catalog.SetLock:

@@ -14,6 +14,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/target/thin"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // retention says which recovery points are kept, and for how long.
@@ -55,9 +56,9 @@ func (t *Target) compactionBacklog(id redoubt.GroupID) *durationpb.Duration {
 
 // PlanRetention says what a policy would do.
 func (s *retention) PlanRetention(ctx context.Context, r *adminv1.PlanRetentionRequest) (*adminv1.PlanRetentionResponse, error) {
-	var policy *catalog.Policy
+	var policy *timeline.Policy
 	if r.GetPolicy() != "" {
-		p, err := catalog.ParsePolicy(r.GetPolicy())
+		p, err := timeline.ParsePolicy(r.GetPolicy())
 		if err != nil {
 			return nil, err
 		}
@@ -83,7 +84,7 @@ func (s *retention) PlanRetention(ctx context.Context, r *adminv1.PlanRetentionR
 
 // SetRetention changes a policy.
 func (s *retention) SetRetention(ctx context.Context, r *adminv1.SetRetentionRequest) (*adminv1.SetRetentionResponse, error) {
-	p, err := catalog.ParsePolicy(r.GetPolicy())
+	p, err := timeline.ParsePolicy(r.GetPolicy())
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +94,7 @@ func (s *retention) SetRetention(ctx context.Context, r *adminv1.SetRetentionReq
 
 // PinPoint keeps a point.
 func (s *retention) PinPoint(ctx context.Context, r *adminv1.PinPointRequest) (*adminv1.PinPointResponse, error) {
-	p, err := s.setPin(ctx, catalog.PinOperator, r.GetGroup(), r.GetName(), r.GetPoint(), r.GetUntil())
+	p, err := s.setPin(ctx, timeline.PinOperator, r.GetGroup(), r.GetName(), r.GetPoint(), r.GetUntil())
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +109,7 @@ func (s *retention) HoldPoint(ctx context.Context, r *adminv1.HoldPointRequest) 
 	if err := holdable(r.GetGroup(), time.Now(), r.GetUntil().AsTime()); err != nil {
 		return nil, err
 	}
-	p, err := s.setPin(ctx, catalog.PinHold, r.GetGroup(), r.GetName(), r.GetPoint(), r.GetUntil())
+	p, err := s.setPin(ctx, timeline.PinHold, r.GetGroup(), r.GetName(), r.GetPoint(), r.GetUntil())
 	return &adminv1.HoldPointResponse{Pin: p}, err
 }
 
@@ -126,9 +127,9 @@ func holdable(group string, now, until time.Time) error {
 
 // setPin finds the point, that of the pin of the same name if none is named,
 // and pins it.
-func (s *retention) setPin(ctx context.Context, kind catalog.PinKind, group, name string, at *adminv1.PointSpec, until *timestamppb.Timestamp) (*adminv1.Pin, error) {
+func (s *retention) setPin(ctx context.Context, kind timeline.PinKind, group, name string, at *adminv1.PointSpec, until *timestamppb.Timestamp) (*adminv1.Pin, error) {
 	id := redoubt.GroupID(group)
-	p := catalog.Pin{Name: name, Kind: kind, Until: admin.ToNanos(until), By: caller(ctx)}
+	p := timeline.Pin{Name: name, Kind: kind, Until: admin.ToNanos(until), By: caller(ctx)}
 	if err := s.target.Node.Barrier(ctx); err != nil {
 		return nil, err
 	}
@@ -172,7 +173,7 @@ func (s *retention) ConfirmClock(ctx context.Context, r *adminv1.ConfirmClockReq
 	return &adminv1.ConfirmClockResponse{Clock: stamp(to)}, err
 }
 
-func pin(p *catalog.Pin) *adminv1.Pin {
+func pin(p *timeline.Pin) *adminv1.Pin {
 	return &adminv1.Pin{Name: p.Name, Kind: p.Kind.String(), Position: admin.FromPosition(p.Position), Time: stamp(time.Unix(0, p.Time)), Until: admin.FromNanos(p.Until), By: p.By}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/suspicion"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // A call that removes or shortens a pin takes effect at once, because scripts reuse the names of
@@ -22,13 +23,13 @@ import (
 func pinKey(group, name string) string { return "pin/" + group + "/" + name }
 
 // operatorPin returns a pin of the kind that operators set and remove.
-func operatorPin(c *catalog.Catalog, group, name string) (catalog.Pin, bool) {
+func operatorPin(c *catalog.Catalog, group, name string) (timeline.Pin, bool) {
 	for _, p := range c.Retention(redoubt.GroupID(group)).Pins {
-		if p.Name == name && p.Kind == catalog.PinOperator {
+		if p.Name == name && p.Kind == timeline.PinOperator {
 			return p, true
 		}
 	}
-	return catalog.Pin{}, false
+	return timeline.Pin{}, false
 }
 
 func guardUnpin(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
@@ -75,7 +76,7 @@ func guardCloseSuspicion(ctx context.Context, c *guardedCall) (connect.AnyRespon
 func endsSooner(a, b int64) bool { return a != 0 && (b == 0 || a < b) }
 
 // keepPinned carries out a call that releases p, and keeps its point with a stand-in.
-func (c *guardedCall) keepPinned(ctx context.Context, group string, p catalog.Pin) (connect.AnyResponse, error) {
+func (c *guardedCall) keepPinned(ctx context.Context, group string, p timeline.Pin) (connect.AnyResponse, error) {
 	id, standIn := requests.NewID(), p
 	standIn.Name = "unpinned-" + id
 	if _, err := c.site.Node.Propose(ctx, catalog.SetPin{Group: redoubt.GroupID(group), Pin: standIn}); err != nil {
@@ -91,14 +92,14 @@ func (c *guardedCall) keepPinned(ctx context.Context, group string, p catalog.Pi
 	return out, err
 }
 
-func (c *guardedCall) postponeUnpin(ctx context.Context, id, group, name string, kept catalog.Pin, out connect.AnyResponse) (connect.AnyResponse, error) {
+func (c *guardedCall) postponeUnpin(ctx context.Context, id, group, name string, kept timeline.Pin, out connect.AnyResponse) (connect.AnyResponse, error) {
 	return c.postpone(ctx, "UnpinPoint", &adminv1.UnpinPointRequest{Group: group, Name: kept.Name}, requests.Request{
 		ID: id, Summary: fmt.Sprintf("release recovery point %s of group %s, which the pin %s kept", kept.Position, group, name),
 		Key: pinKey(group, kept.Name), Subject: map[string]string{"pin": kept.Name, "was": name, "state": pinState(kept)},
 	}, out)
 }
 
-func pinState(p catalog.Pin) string { return fmt.Sprint(p.Position, " ", p.Until) }
+func pinState(p timeline.Pin) string { return fmt.Sprint(p.Position, " ", p.Until) }
 
 func pinChanged(s *Service, r *requests.Request) string {
 	g, why := s.sameGroup(r)

@@ -20,6 +20,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
 	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/policy/store"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // This file delays the shortening of retention. Whatever a change lengthens takes effect at once.
@@ -29,7 +30,7 @@ func guardSetRetention(ctx context.Context, c *guardedCall) (connect.AnyResponse
 	id, key := redoubt.GroupID(q.GetGroup()), "retention/"+q.GetGroup()
 	g, _ := c.catalog().Group(id)
 	from := c.catalog().Retention(id).Policy
-	to, err := catalog.ParsePolicy(q.GetPolicy())
+	to, err := timeline.ParsePolicy(q.GetPolicy())
 	if losesPoints := err == nil && g.Baseline != 0 && policy.Shortens(from, to); !c.rules.On() || !losesPoints {
 		return c.supersede(ctx, key)
 	}
@@ -135,7 +136,7 @@ const methodDefaultRetention = "SetDefaultRetention"
 // request for an earlier value.
 func (s *Service) watchDefaultRetention(ctx context.Context) {
 	t, key := s.router.target, "default-retention/"+s.status.node.Name
-	configured, err := catalog.ParsePolicy(s.status.node.Config.Target.Retention)
+	configured, err := timeline.ParsePolicy(s.status.node.Config.Target.Retention)
 	r := requests.Request{Method: methodDefaultRetention, Key: key, Object: events.Site, By: pki.Identity{Role: pki.RoleTarget, Name: s.status.node.Name}.String(), Urgent: true}
 	if err == nil {
 		r.Subject = map[string]string{"policy": configured.String()}
@@ -167,7 +168,7 @@ func (s *Service) watchDefaultRetention(ctx context.Context) {
 }
 
 // shortenedByDefault returns the groups that follow the default, and would lose points under p.
-func shortenedByDefault(c *catalog.Catalog, p catalog.Policy) (ids []redoubt.GroupID) {
+func shortenedByDefault(c *catalog.Catalog, p timeline.Policy) (ids []redoubt.GroupID) {
 	for _, g := range c.Groups() {
 		if k := c.Retention(g.ID); !k.Set && k.Clock != 0 && policy.Shortens(k.Policy, p) {
 			if allotted, err := store.Allotted(c, &g); allotted == nil && err == nil {
@@ -179,7 +180,7 @@ func shortenedByDefault(c *catalog.Catalog, p catalog.Policy) (ids []redoubt.Gro
 }
 
 func applyDefaultRetention(s *Service, ctx context.Context, r *requests.Request) error {
-	p, err := catalog.ParsePolicy(r.Subject["policy"])
+	p, err := timeline.ParsePolicy(r.Subject["policy"])
 	if err != nil {
 		return err
 	}

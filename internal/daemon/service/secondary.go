@@ -20,6 +20,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/target/export"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // secondary describes the groups that the secondary site keeps, as this master target
@@ -165,18 +166,18 @@ func targetLag(behind bool, head time.Time, safe int64, contact time.Time, waits
 // lies behind it, if there is one.
 func (s *secondary) visible(g catalog.Group) (at int64, behind *adminv1.Gap) {
 	list := s.target.Node.Catalog().Gaps(g.ID)
-	if in, ok := catalog.GapAt(list, g.Written(g.Committed)); ok {
+	if in, ok := timeline.GapAt(list, g.Written(g.Committed)); ok {
 		return in.Since, gap(in)
 	}
 	return g.CommittedTime, nil
 }
 
-func gap(g catalog.Gap) *adminv1.Gap {
+func gap(g timeline.Gap) *adminv1.Gap {
 	return &adminv1.Gap{Epoch: uint64(g.Epoch), AfterLsn: uint64(g.After), WholeLsn: uint64(g.Whole),
 		Since: admin.FromNanos(g.Since), Until: admin.FromNanos(g.Until), Cause: g.Cause.String()}
 }
 
-func gaps(list []catalog.Gap) (out []*adminv1.Gap) {
+func gaps(list []timeline.Gap) (out []*adminv1.Gap) {
 	for _, g := range list {
 		out = append(out, gap(g))
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/site/checklist"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/target/export"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // tests opens recovery points alongside production, and throws away what was written to
@@ -101,7 +102,7 @@ func (s *tests) testOf(ctx context.Context, r *adminv1.TestFailoverRequest) (*ex
 		if pointErr != nil {
 			return nil, pointErr
 		}
-		return s.target.Exports.TestWith(ctx, id, at, c)
+		return s.target.Exports.Test(ctx, id, at, c)
 	}
 	if r.GetPoint().GetAt() != nil {
 		return nil, &redoubt.Error{Op: "open branch", Object: r.GetBranch(), Err: fmt.Errorf("both a branch and a recovery point were specified: %w", redoubt.ErrInvalid), Hint: "specify either a branch or a recovery point"}
@@ -152,7 +153,7 @@ func (s *tests) closeTestsElsewhere(ctx context.Context, group string, out *admi
 	var errs []error
 	for _, p := range s.target.Node.Catalog().Retention(redoubt.GroupID(group)).Pins {
 		at, test := export.TestNode(p.Name)
-		if p.Kind != catalog.PinExport || !test || at == redoubt.NodeID(s.node.Name) {
+		if p.Kind != timeline.PinExport || !test || at == redoubt.NodeID(s.node.Name) {
 			continue
 		}
 		r, err := s.closeTestAt(ctx, at, group, p.Name)

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/site/calls"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // HeldPrefix begins the stored Text of a call that was not run, but became a request.
@@ -229,7 +229,7 @@ func requestFields(e *adminv1.Event) map[string]string {
 		if fields.Get(i).Kind() == protoreflect.BoolKind {
 			value = ""
 		} else if d, err := time.ParseDuration(value); err == nil && d > 0 && fields.Get(i).Message() != nil {
-			value = catalog.FormatSpan(d)
+			value = timeline.FormatSpan(d)
 		}
 		values[string(fields.Get(i).Name())] = value
 	}

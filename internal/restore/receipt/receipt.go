@@ -274,8 +274,8 @@ func (s Site) hasUncountedWrites(g catalog.Group, oldHead redoubt.Position, host
 		}
 		for _, gap := range gaps {
 			inLostRange := gap.Epoch == st.Epoch && g.Promoted.LSN <= gap.After && gap.After < st.To
-			uncountedOverflow := gap.Cause == catalog.GapOverflow && gap.After < hostCountsAfter
-			if inLostRange && (gap.Cause == catalog.GapResync || uncountedOverflow) {
+			uncountedOverflow := gap.Cause == timeline.GapOverflow && gap.After < hostCountsAfter
+			if inLostRange && (gap.Cause == timeline.GapResync || uncountedOverflow) {
 				return true
 			}
 		}

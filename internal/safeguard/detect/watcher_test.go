@@ -154,7 +154,7 @@ func TestCompactedWritesAreExamined(t *testing.T) {
 	s := newOneNode(t, text(textSize))
 	s.rounds(t.Context(), 1)
 	attack := s.write(0, randomBytes(1, textSize))
-	_, err := s.w.o.Node.Propose(t.Context(), catalog.SetPolicy{Group: "g", Policy: catalog.Policy{Every: time.Second}})
+	_, err := s.w.o.Node.Propose(t.Context(), catalog.SetPolicy{Group: "g", Policy: timeline.Policy{Every: time.Second}})
 	s.check(err)
 	s.until(func() bool {
 		s.write(0, randomBytes(2, 512))

@@ -226,7 +226,7 @@ func Pin(ctx context.Context, n Cluster, g *catalog.Group, s Suspicion, p timeli
 
 // SetPin sets a pin on behalf of detection, even if the group has used up its ordinary pins.
 func SetPin(ctx context.Context, n Cluster, id redoubt.GroupID, name string, p timeline.Point, until time.Time) error {
-	c := catalog.SetPin{Group: id, Pin: catalog.Pin{Name: name, Kind: catalog.PinOperator, Position: p.Position, Time: p.Time, Until: until.UnixNano(), By: PinnedBy}}
+	c := catalog.SetPin{Group: id, Pin: timeline.Pin{Name: name, Kind: timeline.PinOperator, Position: p.Position, Time: p.Time, Until: until.UnixNano(), By: PinnedBy}}
 	_, err := n.Propose(ctx, c)
 	if errors.Is(err, redoubt.ErrInvalid) {
 		_, err = n.Propose(ctx, catalog.SetReservedPin(c))

@@ -37,7 +37,7 @@ func Description(c *catalog.Catalog, g catalog.Group) (*server.Description, erro
 // Site answers servers on one node.
 type Site struct {
 	Cluster  groupspec.Cluster
-	Resync   func(context.Context, redoubt.GroupID) (catalog.Group, error)
+	Resync   func(ctx context.Context, id redoubt.GroupID, host string) (catalog.Group, error)
 	Starting func(redoubt.GroupID) bool         // see server.SiteStatus
 	Grace    func(*catalog.Group) time.Duration // for an announced shutdown
 }
@@ -99,7 +99,7 @@ func (s *Site) resync(ctx context.Context, host string, id redoubt.GroupID) (any
 		return nil, errNotHost(host)
 	}
 	if g, _ := s.Cluster.Catalog().Group(id); g.State == catalog.StateResyncRequired {
-		_, err = s.Resync(ctx, id)
+		_, err = s.Resync(ctx, id, "")
 	}
 	return nil, err
 }

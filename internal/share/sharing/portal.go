@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/site/document"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/target/export"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 const (
@@ -186,7 +187,7 @@ func (s *Site) reopening(g catalog.Group, open []*export.Instance) bool {
 	if !s.starting() || len(s.settings(g, true)) == 0 {
 		return false
 	}
-	return slices.ContainsFunc(s.node.Catalog().Retention(g.ID).Pins, func(p catalog.Pin) bool {
+	return slices.ContainsFunc(s.node.Catalog().Retention(g.ID).Pins, func(p timeline.Pin) bool {
 		node, _ := export.TestNode(p.Name)
 		return node == s.node.ID() && !slices.ContainsFunc(open, func(in *export.Instance) bool { return in.ID == p.Name })
 	})

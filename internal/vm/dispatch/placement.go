@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 	"github.com/redoubt-dr/redoubt/target/export"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // Placement says that a machine is to run on an export, where, and what was last seen of
@@ -121,7 +122,7 @@ func (d *Dispatcher) over(p *Placement) bool {
 	case p.Epoch != 0:
 		return export.ProductionEnded(d.catalog, g, p.Epoch)
 	}
-	return !slices.ContainsFunc(d.catalog.Retention(p.Group).Pins, func(pin catalog.Pin) bool { return pin.Name == p.Export })
+	return !slices.ContainsFunc(d.catalog.Retention(p.Group).Pins, func(pin timeline.Pin) bool { return pin.Name == p.Export })
 }
 
 // placed returns all placements. They are shared.
