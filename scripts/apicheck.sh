@@ -1,46 +1,36 @@
 #!/usr/bin/env bash
-# Checks that the exported Go API of the importable packages is compatible with the
-# last release. apidiff lists the incompatible changes. It also reports a type
-# that moved and left an alias behind, which breaks nobody, so changes of type are
-# left to the compiler: it builds generated programs that use every released
-# identifier and apply == to every type that was comparable.
-#
-# Usage: scripts/apicheck.sh [APIDIFF-MODULE@VERSION]
+# Checks that the Go API that docs/reference/api.md promises is compatible with the last release.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-apidiff=${1:-golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5}
+apidiff=golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5
 released=$(awk '/^[0-9]/ { commit = $2 } END { print commit }' scripts/releases.txt)
-programs=cmd,demo,bench,crashtest,systest,scripts
+# Of the root package, callers of admin need only the errors and the types in its signatures.
+needed='Err[A-Za-z]*|Hint|DiskID|Epoch|Extent|Fork|GroupID|Lineage|Kind[A-Za-z]*|LSN|Position|Write'
 
-if ! git cat-file -e "$released^{commit}" 2>/dev/null; then
-	echo "apicheck: this clone lacks the released commit $released (git fetch --unshallow); nothing was compared" >&2
-	exit 1
-fi
-# The released tree is unpacked into a new folder each time. Without -trimpath the
-# folder's name is part of the build cache's keys, and every run would compile it again.
+# Without -trimpath, the temporary folder's name is part of the build cache's keys.
 GOFLAGS="$(go env GOFLAGS) -trimpath"
 export GOFLAGS
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
-module=$(go list -m)
 mkdir "$tmp/old"
 git archive "$released" | tar x -C "$tmp/old"
 GOBIN=$tmp go install "$apidiff"
-GOBIN=$tmp go install ./scripts/apicheck
-apidiff() { "$tmp/apidiff" -m "$@" 2>"$tmp/err" || { cat "$tmp/err" >&2; exit 1; }; }
-(cd "$tmp/old" && apidiff -w "$tmp/old.api" "$module" && "$tmp/apicheck" -skip "$programs" "$tmp/use")
-apidiff -w "$tmp/new.api" "$module"
-apidiff -incompatible "$tmp/old.api" "$tmp/new.api" >"$tmp/changes"
 
-# The generated service interfaces may gain methods, since they grow with the schema.
-# The compiler decides below whether a "changed from" is a break.
-breaks=$(grep -E '^- ' "$tmp/changes" |
-	grep -vE "^- (\.|package $module)/(${programs//,/|})[/.:]|/adminv1connect\.AdminService(Client|Handler)\.[A-Za-z]+: added\$|: changed from " || true)
-[ -z "$breaks" ] || { printf 'apicheck: incompatible changes since %s:\n%s\n' "$released" "$breaks" >&2; exit 1; }
-
-for f in "$tmp"/use/*/use.go; do
-	printf '%s"%s": "%s"' "${sep:-}" "$PWD/apiuse/${f#"$tmp/use/"}" "$f"
-	sep=,
-done | sed 's/^/{"Replace": {/; s/$/}}/' >"$tmp/overlay.json"
-go build -overlay "$tmp/overlay.json" ./apiuse/... || { echo "apicheck: programs written for $released do not compile" >&2; exit 1; }
+# changes prints the incompatible changes of a package.
+changes() {
+	(cd "$tmp/old" && "$tmp/apidiff" -w "$tmp/old.api" "$1")
+	"$tmp/apidiff" -incompatible "$tmp/old.api" "$1"
+}
+{
+	changes ./admin
+	changes ./admin/v1
+	# The generated interfaces gain a method with each new call.
+	changes ./admin/v1/adminv1connect | sed -E '/^- AdminService(Client|Handler)\.[A-Za-z]+: added$/d'
+	changes . | sed -En "/^- (\(\*)?($needed)\b/p"
+} >"$tmp/breaks"
+if [ -s "$tmp/breaks" ]; then
+	echo "apicheck: incompatible changes since $released:" >&2
+	cat "$tmp/breaks" >&2
+	exit 1
+fi
 echo "apicheck: clean"
