@@ -64,7 +64,7 @@ deps: ## install the Debian packages that tests need; without root, list them
 	@bash scripts/deps.sh
 
 .PHONY: test-changed
-test-changed: deps ## run the general system tests, and the system, platform and race tests that the changes since BASE affect (root)
+test-changed: deps ## run the basic scenarios, and the tests of the subjects that have changed since BASE (root)
 	@$(TESTRUN) changed
 
 .PHONY: test-system

@@ -15,15 +15,52 @@ import (
 // change is the files that differ from the base commit. Nothing else decides what CI runs.
 type change []string
 
-// selects reports whether CI runs a test in addition to the unit tier.
+// onlyDocuments reports whether documents have changed, and nothing else.
+func (c change) onlyDocuments() bool {
+	isOther := func(file string) bool { return !isDocument(file) && file != passedFile }
+	return slices.ContainsFunc(c, isDocument) && !slices.ContainsFunc(c, isOther)
+}
+
+func isDocument(file string) bool {
+	return strings.HasSuffix(file, ".md") || strings.HasPrefix(file, "docs/images/")
+}
+
+// selects reports whether the target "changed" runs a test. CI runs the whole unit tier besides,
+// unless only documents have changed.
 func (c change) selects(t *test) bool {
 	switch {
+	case t.group.tier == unit:
+		return t.namesDocument && c.onlyDocuments()
 	case !slices.Contains([]tier{system, platform, broken}, t.group.tier):
 		return false
-	case t.group.tier == system && t.group.code == nil:
+	case slices.Contains(c, t.file):
+		return true
+	case !t.inSample():
+		return false
+	case t.group.always && !c.onlyDocuments():
 		return true
 	}
 	return c.concerns(t)
+}
+
+// repeats reports whether CI runs a test again that passed before the change.
+func (c change) repeats(t *test) bool {
+	if t.group.tier == unit && !c.onlyDocuments() {
+		return len(c) > 0
+	}
+	return len(c) > 0 && c.selects(t)
+}
+
+func (t *test) inSample() bool {
+	return t.group.sample == "" || slices.Contains(strings.Fields(t.group.sample), path.Base(t.name))
+}
+
+// rules returns the rules for the code that a test covers.
+func (t *test) rules() []string {
+	if t.group.code == nil && t.group.tier == system && !t.group.always {
+		return []string{t.pkg + "/"}
+	}
+	return t.group.code
 }
 
 // touches reports whether "all" repeats a test that has passed: if the change concerns it, or the
@@ -37,17 +74,17 @@ func (c change) touches(t *test) bool {
 // concerns reports whether a test's own file has changed, or code that the table lists for it.
 func (c change) concerns(t *test) bool {
 	return slices.ContainsFunc(c, func(file string) bool {
-		if file == t.file || file == "go.mod" && t.group.code != nil { // It names the compiler and every library.
+		if file == t.file || file == "go.mod" && t.rules() != nil { // It names the compiler and every library.
 			return true
 		}
-		return slices.ContainsFunc(t.group.code, func(rule string) bool { return matches(rule, file) })
+		return slices.ContainsFunc(t.rules(), func(rule string) bool { return matches(rule, file) })
 	})
 }
 
 // matches reports whether a rule of the table covers a file. A rule is the start of a path, but
 // covers documents and package tests only if it is their whole path.
 func matches(rule, file string) bool {
-	return file == rule || strings.HasPrefix(file, rule) && !strings.HasSuffix(file, ".md") && !isPackageTest(file)
+	return file == rule || strings.HasPrefix(file, rule) && !isDocument(file) && !isPackageTest(file)
 }
 
 // checkRules fails for a rule that matches no file below root. After a file has moved, such a rule

@@ -24,10 +24,15 @@ type test struct {
 	file  string // relative to the module's root
 	name  string
 	group *group // set by assignTiers
+
+	// namesDocument marks a test of the manual, which is any test whose file has the path of a document.
+	namesDocument bool
 }
 
 // testName matches the functions that "go test" runs without further flags.
 var testName = regexp.MustCompile(`^(Test|Fuzz)($|[^\p{Ll}])`)
+
+var documentPath = regexp.MustCompile(`\.md\b|docs/`)
 
 // findTests reads the tests below root from their source. It fails for a test that the
 // go command leaves out, because no tier would ever run it.
@@ -44,12 +49,17 @@ func findTests(root string) ([]*test, error) {
 		if err != nil || !strings.HasSuffix(file, "_test.go") {
 			return err
 		}
-		names, err := testsInFile(filepath.Join(root, file))
+		source, err := os.ReadFile(filepath.Join(root, file))
+		if err != nil {
+			return err
+		}
+		names, err := testsInFile(file, source)
+		namesDocument := documentPath.Match(source)
 		for _, name := range names {
 			if !compiled[file] {
 				return fmt.Errorf("%s in %s belongs to no tier: a build constraint, its path or another go.mod hides the file", name, file)
 			}
-			tests = append(tests, &test{pkg: path.Dir(file), file: file, name: name})
+			tests = append(tests, &test{pkg: path.Dir(file), file: file, name: name, namesDocument: namesDocument})
 		}
 		return err
 	})
@@ -84,8 +94,8 @@ func compiledTestFiles(root string) (map[string]bool, error) {
 	return files, nil
 }
 
-func testsInFile(name string) ([]string, error) {
-	file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
+func testsInFile(name string, source []byte) ([]string, error) {
+	file, err := parser.ParseFile(token.NewFileSet(), name, source, parser.ParseComments)
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@
 // busy. Separate processes give each test its own CPU time, environment, heap
 // and mounts, so no test has to be written for parallel use.
 //
-// tiers.go says which test belongs to which tier. docs/internals/testing.md is the manual.
+// tiers.go and scenarios.go say which test belongs to which tier. docs/internals/testing.md is the manual.
 package main
 
 import (
@@ -68,7 +68,14 @@ func main() {
 		log.Print("usage: testrun [flags] unit|system|platform|broken|long|proxmox|race|fuzz|changed|all...")
 		flag.PrintDefaults()
 	}
+	gate := flag.Bool("gate", false, "print the targets that CI runs for the present change")
 	flag.Parse()
+	if *gate {
+		if err := printGate(); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
 	if flag.NArg() == 0 || o.maxJobs < 1 || o.passed && o.results == "" {
 		flag.Usage()
 		os.Exit(2)
@@ -80,6 +87,20 @@ func main() {
 	}
 }
 
+// printGate prints the targets that .ci/run must pass.
+func printGate() error {
+	c, err := currentChange(".")
+	if err != nil {
+		return err
+	}
+	if c.onlyDocuments() {
+		fmt.Println("changed")
+	} else {
+		fmt.Println("unit changed")
+	}
+	return nil
+}
+
 func run(o options, targets []string) error {
 	tests, err := findTests(".")
 	if err != nil {
@@ -89,6 +110,9 @@ func run(o options, targets []string) error {
 		return err
 	}
 	if tests, err = splitTests(".", tests); err != nil {
+		return err
+	}
+	if err := checkSamples(tests, tiers); err != nil {
 		return err
 	}
 	all, target := slices.Contains(targets, "all"), strings.Join(targets, " ")

@@ -133,7 +133,7 @@ func (r *record) stillPasses(j job) bool {
 	case j.race:
 		return !c.selectsUnderRace(j.test)
 	}
-	return len(c) == 0 || j.group.tier != unit && !c.selects(j.test)
+	return !c.repeats(j.test)
 }
 
 // repeated describes the jobs that failed before they passed.

@@ -21,8 +21,9 @@ type ciRepository struct {
 
 const ciTiers = `
 var tiers = []*group{
-	{tier: system, tests: map[string]string{"a": "TestSystem"}},
-	{tier: platform, tests: map[string]string{"b": "TestPlatform", "c": "TestOther"}, code: []string{"b/"}},
+	{tier: system, tests: map[string]string{"a": "TestSystem"}, always: true},
+	{tier: platform, tests: map[string]string{"b": "TestPlatform"}, code: []string{"b/"}},
+	{tier: platform, tests: map[string]string{"c": "TestOther"}, code: []string{"b/"}},
 	{tier: platform, tests: map[string]string{"d": "TestUnselected"}, code: []string{"d/"}},
 }`
 
@@ -167,6 +168,17 @@ func TestCIRecordsOnlyWhatHasPassed(t *testing.T) {
 	r.commit(passedFile, string(text))
 	r.run("", "TestSystem", "TestSystem TestUnit")
 	r.run("", "", "TestSystem TestUnit") // Without --continue, earlier passes do not count.
+
+	// A change of documents runs only the tests that name one, and is recorded too.
+	r.commit("a/TestUnit_test.go", r.git("show", "HEAD:a/TestUnit_test.go")+"\nconst page = `README.md`\n")
+	r.commit("a/more_test.go", "package x\nimport \"testing\"\nfunc TestMore(*testing.T) {}\n")
+	r.run("", "", "TestSystem TestUnit")
+	passed = r.commit("README.md", "text")
+	r.run("", "TestUnit", "TestUnit")
+	r.run("--continue", "", "TestUnit")
+	if text, _ := os.ReadFile(passedFile); !strings.HasPrefix(string(text), passed+"\n1 tests passed\n") {
+		t.Fatalf("after a change of documents, %s holds:\n%s", passedFile, text)
+	}
 }
 
 func TestAllContinuesAndEndsWithATable(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -54,6 +55,7 @@ func (r *report) add(res result) {
 // finish prints the summary and reports whether no test failed.
 func (r *report) finish(elapsed time.Duration) bool {
 	slices.SortFunc(r.results, func(a, b result) int { return cmp.Compare(b.wall, a.wall) })
+	r.printGroups()
 	r.printf("\nSlowest tests:\n")
 	for _, res := range r.results[:min(10, len(r.results))] {
 		r.line("", res.wall, res.cpu, res.String())
@@ -77,6 +79,28 @@ func (r *report) finish(elapsed time.Duration) bool {
 	r.printf("\n%.0f s in all; the tests used %.0f s of CPU\n", elapsed.Seconds(), cpu.Seconds())
 	r.printf("%d passed, %d failed, %d skipped\n", len(r.results)-len(failures)-skipped, len(failures), skipped)
 	return len(failures) == 0
+}
+
+// printGroups prints the sum of the times of each group's tests, with the most expensive group first.
+func (r *report) printGroups() {
+	type groupTotal struct {
+		tests     int
+		wall, cpu time.Duration
+	}
+	totals := map[string]groupTotal{}
+	for _, res := range r.results {
+		name := res.group.name
+		if res.race || res.fuzz {
+			name = "All tests" + res.suffix()
+		}
+		t := totals[name]
+		totals[name] = groupTotal{t.tests + 1, t.wall + res.wall, t.cpu + res.cpu}
+	}
+	byCPU := func(a, b string) int { return cmp.Compare(totals[b].cpu, totals[a].cpu) }
+	r.printf("\nGroups:\n")
+	for _, name := range slices.SortedFunc(maps.Keys(totals), byCPU) {
+		r.line("", totals[name].wall, totals[name].cpu, fmt.Sprintf("%s: %d tests", name, totals[name].tests))
+	}
 }
 
 func (r *report) line(status string, wall, cpu time.Duration, what string) {

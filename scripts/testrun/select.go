@@ -60,7 +60,7 @@ func assignTiers(tests []*test, table []*group) error {
 			}
 		}
 	}
-	packageTests := &group{tier: unit}
+	packageTests := &group{name: "Package tests", tier: unit}
 	for _, t := range tests {
 		key := t.id()
 		t.group = named[key]
@@ -68,7 +68,7 @@ func assignTiers(tests []*test, table []*group) error {
 		switch {
 		case t.group != nil:
 		case t.pkg == systemTests:
-			errs = append(errs, fmt.Errorf("%s belongs to no tier: add it to %s", key, tableFile))
+			errs = append(errs, fmt.Errorf("%s belongs to no tier: add it to %s, or to scenarios.go beside it", key, tableFile))
 		default:
 			t.group = packageTests
 		}
@@ -97,6 +97,27 @@ func splitTests(root string, tests []*test) ([]*test, error) {
 		}
 	}
 	return split, nil
+}
+
+// checkSamples fails for a sample that names a test outside its group, and for a platform group
+// whose code would select more than one test.
+func checkSamples(tests []*test, table []*group) error {
+	sampled := map[*group]int{}
+	for _, t := range tests {
+		if t.inSample() {
+			sampled[t.group]++
+		}
+	}
+	var errs []error
+	for _, g := range table {
+		if g.sample != "" && sampled[g] != len(strings.Fields(g.sample)) {
+			errs = append(errs, fmt.Errorf("the sample of %q in %s names a test that is not in that group", g.name, tableFile))
+		}
+		if g.tier == platform && sampled[g] > 1 {
+			errs = append(errs, fmt.Errorf("the platform group %q in %s needs a sample of one test", g.name, tableFile))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // selectJobs returns what the targets run. Unless full is set, unit and system tests run at

@@ -95,7 +95,8 @@ func TestWhatEveryChangeSelects(t *testing.T) {
 		group group
 		want  bool
 	}{
-		{group{tier: system}, true},
+		{group{tier: system, always: true}, true},
+		{group{tier: system, always: true, sample: "TestOther"}, false},
 		{group{tier: system, code: []string{"journal/"}}, true},
 		{group{tier: system, code: []string{"internal/relay/"}}, false},
 		{group{tier: unit}, false},
@@ -104,8 +105,57 @@ func TestWhatEveryChangeSelects(t *testing.T) {
 		{group{tier: bench, code: []string{"journal/"}}, false},
 		{group{tier: proxmox, code: []string{"journal/"}}, false},
 	} {
-		if got := (change{"journal/append.go"}).selects(&test{file: "systest/a_test.go", group: &c.group}); got != c.want {
+		if got := (change{"journal/append.go"}).selects(&test{name: "TestA", file: "systest/a_test.go", group: &c.group}); got != c.want {
 			t.Errorf("%+v is selected: %v, want %v", c.group, got, c.want)
+		}
+	}
+}
+
+func TestWhatARealChangeSelects(t *testing.T) {
+	tests, err := findTests("../..")
+	if err == nil {
+		err = assignTiers(tests, tiers)
+	}
+	if err == nil {
+		tests, err = splitTests("../..", tests)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	const replay = "TestSimulatorRegressions/"
+	for _, c := range []struct{ file, selected, others string }{
+		{"docs/guides/alerts.md", "TestCommandReferenceIsCurrent", "TestSplitBrain TestPlannedFailover " + replay + "locked.steps"},
+		{"docs/emergency/failback.md", "TestFailoverRunbooks", "TestSplitBrain TestQuorumLostRunbook"},
+		{"cmd/redoubt/points.go", "TestSplitBrain " + replay + "locked.steps", "TestChaos TestQemu " + replay + "compacted.steps"},
+		{"cmd/redoubt/testdata/simulator/compacted.steps", replay + "compacted.steps", replay + "grown-twice.steps"},
+		{"blockdev/read.go", "TestQemu TestFioVerifies TestPowerCut", "TestChaos"},
+		{"journal/format.go", "TestPowerCut TestOverflowCostsNoPoint", "TestMove"},
+		{"target/segment/log.go", "TestChaos TestRot", "TestMove"},
+		{"cluster/catalog/transitions.go", "TestChaos TestUnplannedFailovers TestWayBackSurvivesKills", "TestMove"},
+		{"target/export/failover.go", "TestUnplannedFailovers TestProductionMovesUnderLoad TestWayBackSurvivesKills", "TestMove"},
+		{"internal/vm/move/release.go", "TestMove", "TestMoveSurvivesKills"},
+		{"systest/vmmove_test.go", "TestMove", "TestLifeOfAMachine"},
+	} {
+		selected := map[string]bool{}
+		for _, x := range tests {
+			selected[x.name] = selected[x.name] || change{c.file}.selects(x)
+		}
+		for want, names := range map[bool]string{true: c.selected, false: c.others} {
+			for name := range strings.FieldsSeq(names) {
+				if got, exists := selected[name]; got != want || !exists {
+					t.Errorf("a change of %s selects %s: %v, want %v; the test exists: %v", c.file, name, got, want, exists)
+				}
+			}
+		}
+	}
+}
+
+func TestMistakesInASample(t *testing.T) {
+	for sample, want := range map[string]string{"": "needs a sample", "TestA TestB": "needs a sample", "TestGone": "not in that group", "TestA": ""} {
+		g := &group{tier: platform, sample: sample}
+		err := checkSamples([]*test{{name: "TestA", group: g}, {name: "TestB", group: g}}, []*group{g})
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("the sample %q: got %v, want %q", sample, err, want)
 		}
 	}
 }

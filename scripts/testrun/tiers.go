@@ -14,7 +14,7 @@ type tier string
 const (
 	unit     tier = "unit"     // make test: needs only Go, and no root
 	system   tier = "system"   // make test-system: may need root and the tools of deps.sh --system
-	platform tier = "platform" // make test-platform; CI runs those whose code changed
+	platform tier = "platform" // make test-platform
 	broken   tier = "broken"   // CI runs those whose file changed
 	long     tier = "long"     // only make test-all
 	proxmox  tier = "proxmox"  // only make test-proxmox: needs a real Proxmox VE node
@@ -23,11 +23,20 @@ const (
 
 // group is tests of one tier that run in the same way.
 type group struct {
+	name    string // the subject, which the report prints with the group's time
 	tier    tier
 	tests   map[string]string // by package: names, separated by white space
-	code    []string          // rules (see matches); if there are any, CI runs the tests only for a change there or of a version in go.mod
 	args    []string          // further flags of the test binary
 	timeout time.Duration     // for each test; 0 means testTimeout
+
+	// code has rules (see matches) for the files whose change makes CI run the group. A group of the
+	// system tier that has none follows the folders of its packages.
+	code []string
+	// always makes CI run the group for every change, except for one of documents alone.
+	always bool
+	// sample limits what code and always select to these tests or subtests. CI runs the others only
+	// when their own file changes. A platform group's sample is one test.
+	sample string
 
 	// subtests is a pattern of files in the package. Each is the name of a subtest that runs in its own process.
 	subtests string
@@ -58,10 +67,11 @@ func withLibvirt(code ...string) []string {
 		"internal/vm/slots.go", "internal/vm/state.go", "systest/virt/", "systest/vmbed_test.go")
 }
 
-// tiers lists all system tests, and the package tests that are not in the unit tier.
-var tiers = []*group{
-	// End-to-end scenarios that need nothing but the two programs, and tests of the test code.
+// tiers lists all system tests, and the package tests that are not in the unit tier. The scenarios
+// with real daemons are in scenarios.go.
+var tiers = append([]*group{
 	{
+		name: "End-to-end scenarios that need nothing but the two programs, and tests of the test code",
 		tier: unit,
 		tests: map[string]string{
 			"systest": `TestCancelledFailover TestCorpusJudgeSeesDifferences TestEnrolment TestEveryBreakageApplies
@@ -69,8 +79,8 @@ var tiers = []*group{
 				TestPlannedFailover TestPolicyFromPutToDelete TestReceiptFollowsThePoint TestReverseShipsWhatDiffers`,
 		},
 	},
-	// Package tests that need root or other programs, or are slow.
 	{
+		name: "Package tests that need root or other programs, or are slow",
 		tier: system,
 		tests: map[string]string{
 			"blockdev": `TestAnImageGivesUpDirectWritesThatAreRefused TestDirectWritesBesideReadAhead TestFioVerify TestQEMUFollowsMoves
@@ -112,8 +122,8 @@ var tiers = []*group{
 			"scripts/testrun": `TestChangeIsReadFromGit TestCoverageIncludesKilledDaemons TestSummarySaysWhereATestHung`,
 		},
 	},
-	// More package tests that need root or other programs.
 	{
+		name: "Package tests that need root or other programs, continued",
 		tier: system,
 		tests: map[string]string{
 			"admin": `TestCurlExampleOfTheAPIPage`,
@@ -132,108 +142,42 @@ var tiers = []*group{
 			"target/export":                `TestReleaseFreesSpaceOnBtrfs TestOverlayContinuesAfterAFullFileSystem`,
 		},
 	},
-	// The script that runs CI, and make test-all, in a small repository.
 	{
+		name:  "The script that runs CI, and make test-all, in a small repository",
 		tier:  system,
 		tests: map[string]string{"scripts/testrun": `TestAllContinuesAndEndsWithATable TestCIRecordsOnlyWhatHasPassed`},
 		code:  []string{".ci/run", "Makefile", "scripts/testrun/"},
 	},
-	// The simulator's earlier findings.
 	{
+		name:     "The simulator's earlier findings",
 		tier:     system,
 		tests:    map[string]string{"cmd/redoubt": `TestSimulatorRegressions`},
 		subtests: "testdata/simulator/*.steps",
+		always:   true,
+		sample: `any-point.steps branch-of-restored-host.steps capture-and-back.steps catalog-restored.steps damage-after-crash.steps
+			delayed-deletion.steps failover-after-restore.steps failover-and-back.steps files-swapped.steps full-site-frees-space.steps
+			impaired-link-then-death.steps locked.steps one-node-grows.steps outage-with-site-flush.steps pack-damaged-on-two-nodes.steps
+			receipt-after-second-failover.steps rollback-during-resync.steps takeover-in-every-state.steps unstored-deleted.steps
+			write-into-lost-data.steps`,
 	},
 	{
+		name:  "Critical health codes, from their daemon to an alert",
 		tier:  system,
-		tests: map[string]string{"cmd/redoubt": `TestCriticalCodesReachPeople TestUpgradeFourthReleaseKeepsAServer`},
+		tests: map[string]string{"cmd/redoubt": `TestCriticalCodesReachPeople`},
+		code:  []string{"internal/site/health/", "internal/monitor/alert/", "internal/daemon/service/health", "internal/daemon/reports.go", "admin/health"},
 	},
-	// A site with simulated servers, and VMware's simulator.
 	{
+		name: "A site with simulated servers, and VMware's simulator",
 		tier: system,
 		tests: map[string]string{"cmd/redoubt": `TestHostInstallFromVCenter TestPlanPowersOffOldVMs TestSecondFailoverSparesTheRescueSystem
 			TestUnplannedFailoverPowersOffTheOldVM TestVCenterConnection TestVCenterHealth TestVCenterInventory TestVCenterMatches`},
-	},
-	// The daemons' side of iSCSI shares, with a stand-in for the agent.
-	{
-		tier:  system,
-		tests: map[string]string{"systest": `TestShareAfterATakeover TestShareIdentityFollowsTheGeneration TestShareSettings TestShareThatDoesNotStart`},
-	},
-	// All other scenarios with the real daemons.
-	{
-		tier: system,
-		tests: map[string]string{
-			"systest": `TestABranchIsDroppedAfterTheDelay TestADeletedGroupComesBack TestADiskLeavesBeforeTheGapEnds
-				TestASecondPersonMustApprove TestAnyPointIsTheModels TestAnyTargetKilled TestAnyTwoOfFiveGone
-				TestAuthorityUnderLoad TestBackgroundPassContinuesAfterRestarts TestBadNBDClients TestBookmarksAndChecks
-				TestBothSitesLostRunbook TestBranchAfterACatchUp TestBranchAfterAResync TestBranchAfterAResyncWithoutTheImage
-				TestBranchAfterOverflow TestBranchKeepsAGrownSize TestBranchOfADiskGrownWithData
-				TestBranchOfADiskWhoseGrowthWasForgotten TestBranchOfAForgottenEpoch TestBranchOfAGrownDisk
-				TestSafeguardsDoNotLockTheOwnerOut
-				TestCallsThatNeedApprovalAreHeld TestCatchUpGoesOn TestCatchUpResumes TestCatchUpSurvivesKills TestChaos
-				TestChecksBeforeFailoverAndFailback TestCleanupReachesOtherNodes TestCommitSurvivesKillsAtEachStep
-				TestConsoleOfATeam TestDeletedPointsAreGone TestDeletionsWaitAndCanBeUndone TestDeliveredWritesAreNotLost
-				TestDamagedProductionReachesTheHost TestDemoOpensTheConsole TestDiskGrows TestDisksComeAndGo TestDoctor TestEncryptionIsDetectedAndUndone
-				TestEveryCallIsTriedAgainstALock TestExportSparesAServedImage TestExportSurvivesKill TestExportToFile
-				TestFailbackFromDamagedProduction TestFailbackIsProven TestFailbackToAHostThatDies TestFailoverDuringCatchUp TestFailoverRunbooks
-				TestRestoreSaysWhatItDoesAndLeaves
-				TestFilesComeBackToTheHost TestFilesDiff TestFilesOfAMountedFileSystem TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime
-				TestForeignWriteIsSavedBeforeReversing TestForgottenGroupIsProtectedAgain TestFourGiBOfZeros
-				TestFullDiskUnderTheJournal TestFullJournalBlocks TestFullNode TestGroupChangesGoUnnoticed
-				TestGroupCommandsAreKilled TestHealthOfARefusedHost TestHealthOfChecksAtBothSites TestHealthWithoutAMajority
-				TestHydrationSurvivesKill TestInitialCopySurvivesKills TestJobsSurviveKills TestJoinWarnsOfAFirewall
-				TestKeysFromUpgradeToRescue TestLastCopyIsAtTheOldPrimary TestLastNodeGivesItsDataBack
-				TestLatestCleanInChecksPlansAndRescue TestLeaseEnds TestListsOfDisksThatCameAndWent
-				TestLosingTheFirstNodeWhileGrowingIsCritical TestLostIdentity TestLostJournalOfAFencedSource
-				TestHostHealsTheHistory TestDamagedHostDoesNotHealSilently TestProductionHealsTheHistory TestMoveKeepsTheOnlyGoodCopy
-				TestOldCopyGoesWhenTheNewNodeHasEverything TestDisksAreManagedFromANode
-				TestLostSegmentsAreSaidAndShippedAgain TestLowLimitAndFence TestLowLimitAndPlannedFailover
-				TestLowLimitAndTheFirstPoint TestManyGroups
-				TestAbsentHostDoesNotStopProduction TestFailedOverDiskGrows TestMassFailover TestProductionOutgrowsItsNode
-				TestForeignWritesAreSavedAfterProductionHasGrown
-				TestMarkerIsFoundWithoutEncryption TestMarkerIsInNoFileOfANode
-				TestMendWhatVerifyFinds TestMissingFileWarnsOfFastCommits TestMisspeltConfiguration TestNBDOverTLS
-				TestNamesOfTestFailoversAreUsedOnce TestNewHostWithDevices TestNodesComeAndGo TestNothingIsLeftBehind
-				TestOfflineTools TestOldClientsAfterAFailback TestOlderProductionIsLostToo TestOneNodeFailsOverAndBack
-				TestOneNodeGrowsToThree TestOneNodeIsReplaced TestOnlyASoundPointOfAProtectedGroupPassesATest
-				TestClientsFollowProduction TestForwardedClientOutlivesARestart TestTakeoverDisconnectsClientsOnAllNodes
-				TestHintsNameThePendingRequest TestOrdersWithoutAQuorum TestOverflowBesideDisksThatComeAndGo TestOverflowCostsNoPoint
-				TestOverflowDuringTheFirstCopy TestOwnerDrained TestOwnerHangs TestPauseAndResume TestPlanSurvivesItsNode
-				TestPlannedFailoverCalledOff TestPlannedRunAndFailback TestPolicyReachesAllGroups
-				TestProductionLostBeforeTheCommit TestProductionMissedAtAnotherNode TestProductionOlderThanStored
-				TestProductionMovesUnderLoad TestProductionOutlastsMissingShards TestProductionSurvivesItsNode TestSequentialWritesSkipTheOverlay
-				TestNodeOutlastsALackOfDescriptors TestProductionLeavesAHungLeader TestProductionLeavesAnExhaustedNode TestReloadBesideAHungArchive
-				TestProductionOlderThanTheOldPrimary TestProductionsNodeIsDead TestQuorumLostRunbook TestRansomwareRunbook
-				TestProductionNodeLostRunbook TestProductionOnTwoNodes
-				TestReceiptOfAForgottenEpoch TestReconnectAfterKill TestRelayCarriesFailovers TestRelayIsBypassed
-				TestReloadWithAnotherConfiguration TestReloadWithoutAProgram TestRemovingTheProductionNodeNeedsConsent
-				TestReopenedTestFailoverIsPinned TestRepairOfTheSource TestReplicaAheadOfWhatIsStored TestRestartKeepsTheOrder
-				TestRestartThroughTheDescriptorStore TestRestartUnderLoad TestRestoreFileRunbook
-				TestRestoredHostIsNotTakenForEqual TestResyncResumes TestResyncSurvivesKills TestResyncUsesOnlyCurrentChecksums TestReverseIsAwaitedAtAnotherNode
-				TestSecondSiteGoesDown TestSecondaryOfBeforeAFailback TestSiteInitPrintsTheRecoveryKeyOnce TestFirstCommandOutlastsTheDefaults
-				TestSettingsCommandsCanBeRepeated
-				TestSiteIsLostAfterAFailover TestSiteIsLostWhileWritesAreEntrusted TestSiteYear TestSocketActivation
-				TestSourceKilledAgainAndAgain TestSpareCertificateCommandsNobody TestSplitBrain TestStandardClients
-				TestStartingOver TestStrangersAtThePort TestTerminal TestUnplannedFailoverOfASourceThatAnswers
-				TestUnplannedFailovers TestUnprotectAndProtectAgain TestUpgradeFirstReleaseAfterKill
-				TestUpgradeFirstReleaseRelayFirst TestUpgradeFirstReleaseSourceFirst TestUpgradeFirstReleaseTargetsFirst
-				TestUpgradeSecondReleaseAfterKill TestUpgradeSecondReleaseEnrolledAfterKill
-				TestUpgradeSecondReleaseEnrolledByReload TestUpgradeSecondReleaseRelayFirst TestUpgradeSecondReleaseSourceFirst
-				TestUpgradeSecondReleaseTargetsFirst TestUpgradeThirdReleaseAfterKill TestUpgradeThirdReleaseKeepsSafeguards
-				TestUpgradeThirdReleaseRelayFirst TestUpgradeThirdReleaseSourceFirst TestUpgradeThirdReleaseTargetsFirst
-				TestUpgradeFourthReleaseAfterKill TestUpgradeFourthReleaseKeepsAFolderArchive TestUpgradeFourthReleaseKeepsProduction
-				TestUpgradeFourthReleaseKeepsSafeguards TestUpgradeFourthReleaseRelayFirst TestUpgradeFourthReleaseSourceFirst
-				TestUpgradeFourthReleaseTargetsFirst TestUpgradeFourthReleaseIsCompacted
-				TestUpgradeFifthReleaseAfterKill TestUpgradeFifthReleaseKeepsSafeguards TestUpgradeFifthReleaseRelayFirst
-				TestUpgradeFifthReleaseSourceFirst TestUpgradeFifthReleaseTargetsFirst
-				TestVerify TestVerifyContinuesAfterARestart TestWatchSite TestWayBackAfterOverflow TestWayBackSurvivesKills
-				TestWayBackToADamagedDisk TestWayBackToAJournalThatLooksEqual TestWayBackToALostJournal TestWayBackToANewDisk
-				TestWayHomeFromAnOlderEpoch TestWhatIsNotAllowedIsRefused TestWhoMayChangeGroups TestSiteInitCorrectsItsAddress
-				TestBisect TestBisectByAFile TestMovesFlushMountedFileSystems TestRestoreSeesWhatTheHostHasWritten TestVersionsOnExt4`,
+		code: []string{
+			"internal/vcenter/", "internal/testkit/vcentertest/", "internal/daemon/vcenter.go", "internal/daemon/service/vcenter.go",
+			"internal/daemon/service/failover_poweroff.go", "internal/server/register/", "cmd/redoubt/vcenter", "cmd/redoubt/hostinstallvcenter.go",
 		},
 	},
-	// What version 0.5.0 was the first to store, in this group and the next four.
 	{
+		name:  "What version 0.5.0 was the first to store, in this group and the next four",
 		tier:  system,
 		tests: map[string]string{"systest": `TestUpgradeFifthReleaseKeepsPacksBetweenHoles`},
 		code:  []string{"target/segment/", "target/gc/", "target/thin/", "target/view/", "target/index/", "target/packs.go", "cluster/catalog/"},
@@ -261,8 +205,8 @@ var tiers = []*group{
 		tests: map[string]string{"systest": `TestUpgradeFifthReleaseKeepsAddressRules`},
 		code:  []string{"internal/vm/addressplan/", "internal/vm/readdress/", "internal/vm/dispatch/", "internal/daemon/service/addresses.go"},
 	},
-	// The site file.
 	{
+		name:  "The site file",
 		tier:  system,
 		tests: map[string]string{"systest": `TestASiteIsSetUpFromOneFile`},
 		code: []string{
@@ -270,8 +214,9 @@ var tiers = []*group{
 			"policy/store/check.go", "cmd/redoubt/sitefile.go", "admin/v1/sitesettings", "systest/sitefile_test.go",
 		},
 	},
-	// Faults and limits of relays. The scenarios above cover replication and failovers through one.
+	// The scenarios above cover replication and failovers through one.
 	{
+		name: "Faults and limits of relays",
 		tier: system,
 		tests: map[string]string{
 			"systest": `TestASilentRelayIsWaitedFor TestAStuckRelayIsPassedOver TestEnrolmentThroughARelay TestLimitOfARelayedGroup
@@ -285,8 +230,8 @@ var tiers = []*group{
 			"internal/site/config/relay.go", "admin/v1/relay", "demo/site/relay.go", "systest/relay",
 		},
 	},
-	// Network traffic as the kernel counts it, bandwidth limits and seeds.
 	{
+		name: "Network traffic as the kernel counts it, bandwidth limits and seeds",
 		tier: system,
 		tests: map[string]string{
 			"systest": `TestBytesOfTheCatchUp TestBytesOnTheWire TestLimitOfAGroup TestLimitOfASite TestSeedGivenUpHalfway
@@ -297,8 +242,8 @@ var tiers = []*group{
 			"internal/base/throttle/", "internal/daemon/link.go", "internal/daemon/service/link.go", "cmd/redoubt/seed", "systest/lan/",
 		},
 	},
-	// The archive's packages, with a real S3 server.
 	{
+		name: "The archive's packages, with a real S3 server",
 		tier: system,
 		tests: map[string]string{
 			"internal/archive":          `TestWithServer`,
@@ -307,8 +252,8 @@ var tiers = []*group{
 		},
 		code: []string{"internal/archive", "internal/testkit/s3test/", "internal/base/secret/", "policy/archive.go", "admin/health"},
 	},
-	// The client of vCenter, with VMware's simulator.
 	{
+		name: "The client of vCenter, with VMware's simulator",
 		tier: system,
 		tests: map[string]string{
 			"internal/vcenter": `TestCertificateIsVerified TestDeletedVMIsCreatedAgain TestErrorsNameTheirCause TestHungVCenterIsGivenUp
@@ -318,23 +263,24 @@ var tiers = []*group{
 		},
 		code: []string{"internal/vcenter/", "internal/testkit/vcentertest/", "cmd/redoubt-vcenter/"},
 	},
-	// The job of a failback, with errors from VMware's simulator.
 	{
+		name:  "The job of a failback, with errors from VMware's simulator",
 		tier:  system,
 		tests: map[string]string{"internal/server/vmfailback": `TestFailbackSurvivesAnErrorAtEachChange TestPreviousCDDoesNotKeepTheServerOff`},
 		code:  []string{"internal/server/vmfailback/", "internal/vcenter/", "internal/testkit/vcentertest/", "cmd/redoubt-vcenter/"},
 	},
-	// Failbacks through a simulated vCenter, with real nodes and images, and without a guest.
 	{
+		name: "Failbacks through a simulated vCenter, with real nodes and images, and without a guest",
 		tier: platform,
 		tests: map[string]string{
 			"internal/server/rescue": `TestVMFailbackInAPlan TestVMFailbackIsTakenOver TestVMFailbackLeavesAManualRescueAlone
 				TestVMFailbackRefusesAndCleansUp TestVMFailbackSurvivesKills TestVMFailbackUnderSecureBoot`,
 		},
-		code: []string{"internal/server/rescue", "internal/server/vmfailback/", "internal/daemon/service/failback", "internal/vcenter/", "cmd/redoubt/failback"},
+		sample: "TestVMFailbackInAPlan",
+		code:   []string{"internal/server/rescue", "internal/server/vmfailback/", "internal/daemon/service/failback", "internal/vcenter/", "cmd/redoubt/failback"},
 	},
-	// The slow tests of the shard store.
 	{
+		name: "The slow tests of the shard store",
 		tier: system,
 		tests: map[string]string{
 			"target": `TestAnyNodesRemoved TestAnyShardsDamaged TestBranchesAgeAndGo TestHistoryIsLevelled TestNodesComeAndGo
@@ -349,8 +295,8 @@ var tiers = []*group{
 			"target/view/", "target/packs.go", "position.go", "target/rescue", "target/ingest.go", "target/write.go", "cluster/catalog/", "timeline/",
 		},
 	},
-	// Databases, file systems and crashes on the write path.
 	{
+		name: "Databases, file systems and crashes on the write path",
 		tier: system,
 		tests: map[string]string{
 			"blockdev":  `TestCrowd`,
@@ -359,8 +305,8 @@ var tiers = []*group{
 		},
 		code: []string{"blockdev/", "journal/", "crashtest/", "internal/base/vfs/", "target/export/", "systest/power"},
 	},
-	// Retention locks against every call that an operator can make.
 	{
+		name:  "Retention locks against every call that an operator can make",
 		tier:  system,
 		tests: map[string]string{"systest": `TestLockedPointsSurviveStolenCredentials TestUnlockedPointsFallToStolenCredentials`},
 		code: []string{
@@ -368,14 +314,14 @@ var tiers = []*group{
 			"target/thin/", "timeline/",
 		},
 	},
-	// Damage to each part of the Raft files.
 	{
+		name:  "Damage to each part of the Raft files",
 		tier:  system,
 		tests: map[string]string{"cluster": `TestVerifyFindsDamage TestVerifyFindsDamageOfTheMetaFiles`},
 		code:  []string{"cluster/"},
 	},
-	// Moving a VM's disks to Redoubt and back.
 	{
+		name: "Moving a VM's disks to Redoubt and back",
 		tier: platform,
 		tests: map[string]string{
 			"internal/vm/move": `TestVolumeGroup`,
@@ -384,10 +330,11 @@ var tiers = []*group{
 				TestMoveRefusesOutdatedOriginals TestMoveSurvivesKills TestReconnectReturnsAfterLibvirtUpgrade
 				TestSlicedExportIsReported`,
 		},
-		code: withLibvirt("internal/vm/move/", "internal/vm/storage/", "cmd/redoubt/vm", "blockdev/alone.go", "packaging/libvirt/", "systest/vmmovebed_test.go"),
+		sample: "TestMove",
+		code:   withLibvirt("internal/vm/move/", "internal/vm/storage/", "cmd/redoubt/vm", "blockdev/alone.go", "packaging/libvirt/", "systest/vmmovebed_test.go"),
 	},
-	// Cuts of a VM, and what watches its images.
 	{
+		name: "Cuts of a VM, and what watches its images",
 		tier: platform,
 		tests: map[string]string{
 			"internal/vm/snapshot": `TestCutsContinueOnlyProvenBitmaps TestCutNoticesAnEmptiedScratchFile TestCutsAbandonedAtTheirStart TestCutsAfterALayerHasLeft
@@ -397,46 +344,51 @@ var tiers = []*group{
 				TestWritesOutgrowScratchSpace`,
 			"internal/vm/storage": `TestImagesOnAShareThatRefusesRoot TestRawImageOfAnOddSizeIsWritable TestSightingOfAMountedDevice TestSightings TestSightingsOfADevice`,
 		},
-		code: withLibvirt("internal/vm/snapshot/", "internal/vm/storage/", "internal/base/imagewatch/", "internal/base/sysfs/"),
+		sample: "TestCutsOfLocalDisks",
+		code:   withLibvirt("internal/vm/snapshot/", "internal/vm/storage/", "internal/base/imagewatch/", "internal/base/sysfs/"),
 	},
-	// Cuts of a QEMU that has the block graph of a Proxmox VM.
 	{
+		name: "Cuts of a QEMU that has the block graph of a Proxmox VM",
 		tier: platform,
 		tests: map[string]string{
 			"internal/vm/snapshot": `TestProxmoxCuts TestProxmoxCutsAreExact TestProxmoxCutsFailOvertakenReads TestProxmoxCutsGiveWay TestProxmoxCutsOfAStoppedVM
 				TestProxmoxCutsRefuseUnknownGraphs TestProxmoxCutsSurviveCrashes TestProxmoxGuestOutlastsScratchSpace`,
 		},
-		code: []string{"internal/vm/snapshot/", "internal/vm/storage/", "internal/vm/proxmox/", "internal/disk/nbdclient/"},
+		sample: "TestProxmoxCutsAreExact",
+		code:   []string{"internal/vm/snapshot/", "internal/vm/storage/", "internal/vm/proxmox/", "internal/disk/nbdclient/"},
 	},
-	// A protected VM at its host.
 	{
+		name: "A protected VM at its host",
 		tier: platform,
 		tests: map[string]string{
 			"systest": `TestChecksBeforeAMachineLeaves TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction
 				TestHomeSaysThatItWaitsForAShutdown TestHomeTellsWhatAFailoverWouldMiss TestLifeOfAMachine
 				TestMachineReturnsUnlessItStarts TestPointsOfAnExternalSnapshotAreMarked`,
 		},
+		sample: "TestLifeOfAMachine",
 		code: withLibvirt("internal/vm/home/", "cmd/redoubt/vm", "internal/daemon/service/home.go", "internal/daemon/service/preflight",
 			"internal/daemon/service/failback_machine", "internal/vm/dispatch/tentative"),
 	},
-	// What a runner makes of a VM's definition.
 	{
+		name: "What a runner makes of a VM's definition",
 		tier: platform,
 		tests: map[string]string{
 			"internal/vm/runner": `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain TestTheCopyOfAServerBoots`,
 			"systest":            `TestCorpusSample TestProofOfBoot`,
 		},
-		code: withLibvirt("internal/vm/runner/", "internal/server/hardware/definition.go", "internal/daemon/runner.go", "systest/vmcorpus", "systest/testdata/machines/"),
+		sample: "TestProofOfBoot",
+		code:   withLibvirt("internal/vm/runner/", "internal/server/hardware/definition.go", "internal/daemon/runner.go", "systest/vmcorpus", "systest/testdata/machines/"),
 	},
-	// How the site chooses and instructs runners.
 	{
-		tier:  platform,
-		tests: map[string]string{"systest": `TestAddressRulesAtTheSite TestMachineAtRunners TestMachineIsRolledBack`},
+		name:   "How the site chooses and instructs runners",
+		tier:   platform,
+		tests:  map[string]string{"systest": `TestAddressRulesAtTheSite TestMachineAtRunners TestMachineIsRolledBack`},
+		sample: "TestMachineAtRunners",
 		code: withLibvirt("internal/vm/dispatch/", "internal/vm/runner/", "internal/daemon/runner.go", "internal/daemon/service/runners.go",
 			"internal/vm/addressplan/", "internal/daemon/service/addresses.go"),
 	},
-	// Snapshot capture of a guest that keeps its own disks.
 	{
+		name: "Snapshot capture of a guest that keeps its own disks",
 		tier: platform,
 		tests: map[string]string{"systest": `TestCaptureAfterUntrackedChanges TestCaptureCommands TestCaptureFencesWithoutItsJournal TestCaptureFollowsARenamedDisk TestCaptureFollowsTheVM
 			TestCaptureFencesAStartInProgress TestCaptureMovesOnlyChanges TestCaptureFollowsAnExtentFile TestCaptureNoticesInterference TestCaptureReportsAPendingChangeOfImage
@@ -444,15 +396,17 @@ var tiers = []*group{
 			TestCaptureNoticesADamagedCopy TestCaptureNoticesADiscard TestCaptureDoubtsAnUnverifiedChange TestCaptureTrustsAShortLivedOverlay TestCaptureNoticesAWriteBeforeAPivot TestCaptureNoticesDivertedDisks TestCaptureNoticesWritesDuringReverse
 			TestCaptureWatchesWithoutLibvirt TestCaptureReportsMisplacedDisks TestCaptureSparesAnExcludedImage TestCaptureSparesTheGuest
 			TestUpgradeFourthReleaseKeepsStoredBitmaps`},
+		sample: "TestCaptureMovesOnlyChanges",
 		code: []string{
 			"source/capture", "source/lastcut", "source/trust.go", "internal/vm/home/tracking", "internal/vm/libvirt/poweroff", "internal/vm/hostcluster/", "internal/disk/capture/", "internal/disk/nbdclient/", "internal/vm/snapshot/",
 			"internal/vm/storage/", "internal/daemon/groups/follow", "internal/base/imagewatch/", "internal/disk/trust/", "systest/capture",
 		},
 	},
-	// Protection and recovery on a simulated Proxmox node.
 	{
-		tier:  platform,
-		tests: map[string]string{"systest": `TestProxmoxPlanned TestProxmoxPoints TestProxmoxUnplanned`},
+		name:   "Protection and recovery on a simulated Proxmox node",
+		tier:   platform,
+		tests:  map[string]string{"systest": `TestProxmoxPlanned TestProxmoxPoints TestProxmoxUnplanned`},
+		sample: "TestProxmoxUnplanned",
 		code: []string{
 			"internal/vm/proxmox/", "internal/vm/hypervisor/", "internal/vm/snapshot/", "internal/vm/runner/qm", "internal/vm/home/",
 			"internal/vm/move/gate", "internal/vm/move/fence", "internal/vm/move/proxmox", "internal/vm/runner/backend",
@@ -460,111 +414,116 @@ var tiers = []*group{
 		},
 		timeout: 30 * time.Minute,
 	},
-	// The same on a real node.
 	{
+		name:    "Protection and recovery on a real Proxmox node",
 		tier:    proxmox,
 		tests:   map[string]string{"systest": `TestRealProxmoxHA TestRealProxmoxPlanned TestRealProxmoxPoints TestRealProxmoxServer TestRealProxmoxUnplanned`},
 		args:    []string{"-capture.every", "-capture.points=100"},
 		timeout: 120 * time.Minute,
 	},
-	// What a real qm makes of a runner's configurations and volumes.
 	{
+		name:    "What a real qm makes of a runner's configurations and volumes",
 		tier:    proxmox,
 		tests:   map[string]string{"internal/vm/runner": `TestRealProxmoxIsolatesTests TestRealProxmoxKeepsACopyRunning`},
 		timeout: 30 * time.Minute,
 	},
-	// A guest with a database, on production disks that depend on the site's network.
 	{
+		name:  "A guest with a database, on production disks that depend on the site's network",
 		tier:  platform,
 		tests: map[string]string{"systest": `TestDatabaseGuestOutlastsANetworkOutage`},
 		code:  []string{"target/export/", "target/view/", "target/shards/", "blockdev/read.go", "blockdev/apply.go", "systest/guest"},
 	},
-	// QEMU without libvirt, and guests that use their kernel's NBD client.
 	{
+		name: "QEMU without libvirt, and guests that use their kernel's NBD client",
 		tier: platform,
 		tests: map[string]string{
 			"systest": `TestDaemonIsKnownToServeDisks TestKernelClientFollowsProduction TestKernelClientInGuest TestKernelClientReconnects TestMirrorOfRawQEMU
 				TestKernelClientResendsOnlyLostRequests TestPlanStartsMachine`,
 		},
+		sample: "TestKernelClientInGuest",
 		code: []string{
 			"blockdev/attach.go", "blockdev/resend.go", "blockdev/forward.go", "blockdev/kernel.go", "blockdev/netlink.go", "internal/restore/attachment/",
 			"cmd/redoubt/attach", "cmd/redoubtd/flusher.go", "packaging/plans/", "systest/guest/",
 			"systest/guest_test.go",
 		},
 	},
-	// The iSCSI agent, with a real kernel and real initiators.
 	{
+		name:    "The iSCSI agent, with a real kernel and real initiators",
 		tier:    platform,
 		tests:   map[string]string{"internal/share/agent": `TestAgentInGuest`},
 		code:    []string{"internal/share/agent/", "internal/disk/lio/", "systest/guest/iscsi"},
 		timeout: 60 * time.Minute,
 	},
-	// The rescue image of a server.
 	{
+		name:    "The rescue image of a server",
 		tier:    platform,
 		tests:   map[string]string{"systest": `TestServerRescueImage`},
 		code:    []string{"internal/server/rescue", "internal/daemon/rescue.go", "cmd/redoubt/serverrescue.go", "systest/serverrescue"},
 		timeout: 30 * time.Minute,
 	},
-	// The tracker, rounds and holds of a protected server, with a real kernel.
 	{
-		tier:  platform,
-		tests: map[string]string{"systest/serverkernel": `TestServerCuts TestServerTrack`},
-		code:  []string{"internal/server/hold/", "internal/server/rounds/", "internal/server/track/", "systest/guest/", "systest/serverkernel/"},
+		name:   "The tracker, rounds and holds of a protected server, with a real kernel",
+		tier:   platform,
+		tests:  map[string]string{"systest/serverkernel": `TestServerCuts TestServerTrack`},
+		sample: "TestServerCuts",
+		code:   []string{"internal/server/hold/", "internal/server/rounds/", "internal/server/track/", "systest/guest/", "systest/serverkernel/"},
 	},
-	// The same at full size, and with the kernel from backports.
 	{
+		name: "A protected server's tracker at full size, and with the kernel from backports",
 		tier: long,
 		tests: map[string]string{
 			"systest/serverkernel": `TestServerCutsBackports TestServerCutsFull TestServerTrackBackports TestServerTrackFull`,
 		},
 		timeout: 60 * time.Minute,
 	},
-	// Pruning of a site that grows.
 	{
+		name:  "Pruning of a site that grows",
 		tier:  platform,
 		tests: map[string]string{"systest": `TestPruningBeforeAndAfterGrowth`},
 		code:  []string{"cluster/catalog/small.go", "target/repair/", "target/shards/put.go", "target/thin/", "target/write.go"},
 	},
-	// Retention during a simulated day.
 	{
+		name:  "Retention during a simulated day",
 		tier:  platform,
 		tests: map[string]string{"target": `TestDayOfHistory`},
-		code:  []string{"timeline/", "target/thin/", "target/retention/", "target/gc/", "cluster/catalog/cmd_verdict.go"},
+		code:  []string{"timeline/", "target/thin/", "target/gc/", "cluster/catalog/cmd_verdict.go"},
 	},
-	// Detection of mass encryption on real file systems, and across a pruning pass.
 	{
-		tier:  platform,
-		tests: map[string]string{"systest": `TestCleanPointSurvivesPruningAndItsOwner TestDetectionOnFileSystems`},
-		code:  []string{"internal/safeguard/detect/", "internal/safeguard/suspicion/", "systest/ransomware"},
+		name:   "Detection of mass encryption on real file systems, and across a pruning pass",
+		tier:   platform,
+		tests:  map[string]string{"systest": `TestCleanPointSurvivesPruningAndItsOwner TestDetectionOnFileSystems`},
+		sample: "TestDetectionOnFileSystems",
+		code:   []string{"internal/safeguard/detect/", "internal/safeguard/suspicion/", "systest/ransomware"},
 	},
-	// The search for a dropped table, with the example script for PostgreSQL.
 	{
+		name:  "The search for a dropped table, with the example script for PostgreSQL",
 		tier:  platform,
 		tests: map[string]string{"systest": `TestBisectFindsADroppedTable`},
 		code:  []string{"internal/restore/bisect/", "internal/daemon/service/bisect.go", "packaging/checks/postgres", "target/check/"},
 	},
-	// The search with a query on MariaDB, SQLite and PostgreSQL.
 	{
-		tier:  platform,
-		tests: map[string]string{"systest": `TestBisectByAQuery TestBisectIsolatesPostgreSQL`},
-		code:  []string{"internal/restore/bisect/", "internal/restore/dbquery/", "internal/daemon/service/bisect", "cmd/redoubt/checkbisect.go"},
+		name:   "The search with a query on MariaDB, SQLite and PostgreSQL",
+		tier:   platform,
+		tests:  map[string]string{"systest": `TestBisectByAQuery TestBisectIsolatesPostgreSQL`},
+		sample: "TestBisectByAQuery",
+		code:   []string{"internal/restore/bisect/", "internal/restore/dbquery/", "internal/daemon/service/bisect", "cmd/redoubt/checkbisect.go"},
 	},
-	// File systems that libguestfs reads.
 	{
+		name:  "File systems that libguestfs reads",
 		tier:  platform,
 		tests: map[string]string{"systest": `TestFilesOfEveryFileSystem`},
 		code:  []string{"internal/restore/guestfs/", "internal/restore/filetree/", "internal/daemon/service/files", "admin/readtree.go", "cmd/redoubt/files"},
 	},
-	// The versions of a file on XFS. Without KVM, each of its searches takes minutes on a busy machine.
+	// Without KVM, each of its searches takes minutes on a busy machine.
 	{
+		name:    "The versions of a file on XFS",
 		tier:    platform,
 		tests:   map[string]string{"systest": `TestVersionsOnXFS`},
 		code:    []string{"internal/restore/guestfs/", "internal/daemon/service/files_history.go", "internal/daemon/service/files_versions.go"},
 		timeout: 30 * time.Minute,
 	},
-	// Alerts of real daemons, which mostly wait for hold times and elections.
 	{
+		name:  "Alerts of real daemons, which mostly wait for hold times and elections",
 		tier:  platform,
 		tests: map[string]string{"systest": `TestAlertsSurviveKillsAndBadReceivers`},
 		code: []string{
@@ -572,41 +531,44 @@ var tiers = []*group{
 			"internal/daemon/service/events_monitor.go", "cmd/redoubt/alert", "systest/alerts_test.go",
 		},
 	},
-	// The archive of real daemons, in a real S3 server.
 	{
-		tier:  platform,
-		tests: map[string]string{"systest": `TestARebuiltSiteGetsItsSettingsBack TestArchiveOutlivesBothSites`},
+		name:   "The archive of real daemons, in a real S3 server",
+		tier:   platform,
+		tests:  map[string]string{"systest": `TestARebuiltSiteGetsItsSettingsBack TestArchiveOutlivesBothSites`},
+		sample: "TestArchiveOutlivesBothSites",
 		code: []string{
 			"internal/archive", "internal/testkit/s3test/", "internal/daemon/archive.go", "internal/daemon/service/archive",
 			"policy/archive.go", "cmd/redoubt/archive", "systest/archive",
 		},
 	},
-	// The units that "make install" writes, in a booted Debian. The first of the tests that boot installs
-	// Debian, and the first with packages compiles the static programs, hence the timeouts.
+	// The first of the tests that boot installs Debian, and the first with packages compiles the static programs, hence the timeouts.
 	{
+		name:    "The units that 'make install' writes, in a booted Debian",
 		tier:    platform,
 		tests:   map[string]string{"systest": `TestRealBoot`},
 		code:    []string{"packaging/redoubt", "packaging/target.conf", "systest/boot/", "Makefile"},
 		timeout: 30 * time.Minute,
 	},
-	// The units of a protected server: stopping its applications, and the check at boot.
 	{
+		name:    "The units of a protected server: stopping its applications, and the check at boot",
 		tier:    platform,
 		tests:   map[string]string{"internal/server/services": `TestUnderSystemd`},
 		code:    []string{"internal/server/services/", "internal/server/hold/", "packaging/redoubtd.service", "systest/boot/"},
 		timeout: 30 * time.Minute,
 	},
-	// The packages, from installation to removal.
 	{
+		name:    "The packages, from installation to removal",
 		tier:    platform,
 		tests:   map[string]string{"systest": `TestPackages TestPackagesRPM`},
+		sample:  "TestPackages",
 		code:    []string{"packaging/package/", "packaging/redoubt", "systest/boot/", "systest/boot_test.go"},
 		timeout: 30 * time.Minute,
 	},
-	// Setting up sites and hosts from packages.
 	{
-		tier:  platform,
-		tests: map[string]string{"systest": `TestFiveMinutes TestPushInstallation TestSmallSites`},
+		name:   "Setting up sites and hosts from packages",
+		tier:   platform,
+		tests:  map[string]string{"systest": `TestFiveMinutes TestPushInstallation TestSmallSites`},
+		sample: "TestFiveMinutes",
 		code: []string{
 			"packaging/redoubt", "packaging/target.conf", "internal/install/push/", "internal/install/setup/", "cmd/redoubt/hostinstall",
 			"cmd/redoubt/join.go", "cmd/redoubt/site.go", "cmd/redoubt/setup.go", "cmd/redoubt/daemons.go", "systest/fleet_test.go",
@@ -614,10 +576,11 @@ var tiers = []*group{
 		},
 		timeout: 30 * time.Minute,
 	},
-	// The Ansible role, and the commands that it calls.
 	{
-		tier:  platform,
-		tests: map[string]string{"systest": `TestAnsible TestAnsibleLint`},
+		name:   "The Ansible role, and the commands that it calls",
+		tier:   platform,
+		tests:  map[string]string{"systest": `TestAnsible TestAnsibleLint`},
+		sample: "TestAnsible",
 		code: []string{
 			"packaging/ansible/", "docs/guides/ansible.md", "systest/fleet_test.go", "internal/install/setup/", "cmd/redoubt/setup.go",
 			"cmd/redoubt/site", "cmd/redoubt/join.go", "cmd/redoubt/token.go", "cmd/redoubt/key.go", "cmd/redoubt/hostlabel.go", "cmd/redoubt/protect.go",
@@ -625,50 +588,53 @@ var tiers = []*group{
 		},
 		timeout: 60 * time.Minute,
 	},
-	// The files of a release, including the packages.
 	{
+		name:    "The files of a release, including the packages",
 		tier:    platform,
 		tests:   map[string]string{"systest": `TestRelease`},
 		code:    []string{"scripts/release.sh", "scripts/package.sh", "internal/base/version/"},
 		timeout: 30 * time.Minute,
 	},
-	// Installing the last release from a signed repository, and upgrading it.
 	{
+		name:    "Installing the last release from a signed repository, and upgrading it",
 		tier:    platform,
 		tests:   map[string]string{"systest": `TestRepositoryWithApt TestRepositoryWithDnf`},
+		sample:  "TestRepositoryWithApt",
 		code:    []string{"scripts/release.sh", "scripts/repository.sh", "scripts/package.sh", "packaging/package/", "docs/start/install.md"},
 		timeout: 30 * time.Minute,
 	},
-	// The console in Chromium. These tests take turns, hence the timeout.
+	// These tests take turns, hence the timeout.
 	{
+		name: "The console in Chromium",
 		tier: platform,
 		tests: map[string]string{
 			"systest": `TestConsole TestConsoleChecklist TestConsoleTour TestConsoleWithAMachine TestConsoleWithARelay TestConsoleWithSafeguards`,
 		},
+		sample: "TestConsole",
 		code: []string{
 			"console/", "admin/v1/", "internal/daemon/console.go", "demo/showcase", "demo/guided", "cmd/redoubt/demo.go", "scripts/console.sh",
 			"internal/doctor/checklist.go", "internal/daemon/service/checklist.go",
 		},
 		timeout: 45 * time.Minute,
 	},
-	// Builds with a deliberate mistake, which another test must detect.
 	{
+		name: "Builds with a deliberate mistake, which another test must detect",
 		tier: broken,
 		tests: map[string]string{
 			"systest": `TestBrokenChecksum TestBrokenEarly TestBrokenFence TestBrokenLock TestBrokenMirror TestBrokenOrphans TestBrokenReceipt
 				TestBrokenSpool TestBrokenStaleInChaos TestBrokenStaleInDatabases TestBrokenStop TestBrokenWhole`,
 		},
 	},
-	// The whole corpus of machine definitions, with each pair of libvirt versions.
 	{
+		name: "The whole corpus of machine definitions, with each pair of libvirt versions",
 		tier: long,
 		tests: map[string]string{
 			"systest": `TestCorpus TestCorpusFromNewerHome TestCorpusWithBackports`,
 		},
 		timeout: 60 * time.Minute,
 	},
-	// Snapshot capture with each kind of storage, libvirt version and fault.
 	{
+		name: "Snapshot capture with each kind of storage, libvirt version and fault",
 		tier: long,
 		tests: map[string]string{
 			"internal/vm/snapshot": `TestCutsAfterAPausedMigration TestCutGivesWayToAResize TestGuardEndsCuts TestInterruptedLookupReturnsNoDomain`,
@@ -678,24 +644,24 @@ var tiers = []*group{
 		},
 		timeout: 60 * time.Minute,
 	},
-	// Benchmarks that need the hosts and guests of a test.
 	{
+		name:  "Benchmarks that need the hosts and guests of a test",
 		tier:  bench,
 		tests: map[string]string{"systest": `TestCaptureBenchmark TestServerBenchmark TestShareBenchmark`},
 	},
-	// The crash test as users run it.
 	{
+		name:  "The crash test as users run it",
 		tier:  long,
 		tests: map[string]string{"systest": `TestCrashtestCommand`},
 	},
-	// A guest through a drain, and the loss of its node and its runner.
 	{
+		name:    "A guest through a drain, and the loss of its node and its runner",
 		tier:    long,
 		tests:   map[string]string{"systest": `TestGuestFollowsItsProductionDisks`},
 		timeout: 30 * time.Minute,
 	},
-	// The guide for Windows servers, with open-iscsi in their place.
 	{
+		name:  "The guide for Windows servers, with open-iscsi in their place",
 		tier:  platform,
 		tests: map[string]string{"systest": `TestWindowsGuide`},
 		code: []string{
@@ -704,38 +670,38 @@ var tiers = []*group{
 		},
 		timeout: 60 * time.Minute,
 	},
-	// iSCSI shares at both sites: their secrets, and how they compare with LIO over a loop device.
 	{
+		name:    "iSCSI shares at both sites: their secrets, and how they compare with LIO over a loop device",
 		tier:    long,
 		tests:   map[string]string{"systest": `TestShareConformsLikeALoopDevice TestShareKeepsItsSecret`},
 		timeout: 60 * time.Minute,
 	},
-	// Faults, failovers and failbacks of a whole server.
 	{
+		name:    "Faults, failovers and failbacks of a whole server",
 		tier:    long,
 		tests:   map[string]string{"systest": `TestServerCopyBoots TestServerManagedFromTheSite TestServerPlannedFailover TestServerReboots TestServerStaysProtected TestServerUnplannedFailover`},
 		timeout: 60 * time.Minute,
 	},
-	// Two failbacks of a VMware guest, through a simulated vCenter.
 	{
+		name:    "Two failbacks of a VMware guest, through a simulated vCenter",
 		tier:    long,
 		tests:   map[string]string{"systest": `TestServerFailsBackThroughVCenter`},
 		timeout: 60 * time.Minute,
 	},
-	// A failback for each error at each call to a simulated vCenter.
 	{
+		name:    "A failback for each error at each call to a simulated vCenter",
 		tier:    long,
 		tests:   map[string]string{"internal/server/vmfailback": `TestFailbackSurvivesAnErrorAtEachCall`},
 		timeout: 60 * time.Minute,
 	},
-	// Address rules in a guest with four network managers.
 	{
+		name:    "Address rules in a guest with four network managers",
 		tier:    long,
 		tests:   map[string]string{"systest": `TestPreparedGuestGetsNewAddresses TestServerGetsNewAddresses`},
 		timeout: 60 * time.Minute,
 	},
-	// Tests that skip without their flag.
 	{
+		name: "Tests that skip without their flag",
 		tier: long,
 		tests: map[string]string{
 			"systest": `TestPhysicalDisksInGuest TestRelayBytesOfSteadyLoad`,
@@ -743,4 +709,4 @@ var tiers = []*group{
 		args:    []string{"-guest.systemd", "-relay.full"},
 		timeout: 30 * time.Minute,
 	},
-}
+}, scenarios...)
