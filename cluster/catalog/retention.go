@@ -74,8 +74,7 @@ func (p *Plan) Left() (n uint64) {
 	return n
 }
 
-// Plan is a retention pass under way. It has nothing to do with a RecoveryPlan; its
-// name, like those of BeginPlan and AdvancePlan, is part of the released API.
+// Plan is a retention pass under way. It has nothing to do with a RecoveryPlan.
 type Plan struct {
 	ID    uint64 `json:"id"`
 	Now   int64  `json:"now"`

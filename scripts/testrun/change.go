@@ -64,7 +64,7 @@ func (t *test) rules() []string {
 }
 
 // touches reports whether "all" repeats a test that has passed: if the change concerns it, or the
-// code of its package. CI runs the small sizes of the remaining unit and system tests.
+// code of its package. CI runs the small sizes of the tests that it selects.
 func (c change) touches(t *test) bool {
 	return c.concerns(t) || t.pkg != systemTests && slices.ContainsFunc(c, func(file string) bool {
 		return path.Dir(file) == t.pkg && path.Ext(file) == ".go" && !isPackageTest(file)
