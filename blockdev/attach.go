@@ -48,12 +48,6 @@ type AttachOptions struct {
 	Warn func(warning string)
 }
 
-// KernelDevice is an NBD device of this host's kernel.
-type KernelDevice struct {
-	Path      string `json:"path"`
-	Connected bool   `json:"connected"`
-}
-
 // Attach connects to an export and hands the connections to the kernel, with
 // the server's flags, so that the kernel sends flush, FUA, trim and zeroing and
 // uses all connections. It returns the path of the device. It needs root.

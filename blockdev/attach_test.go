@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"os"
-	"reflect"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
@@ -98,12 +97,6 @@ func TestKernelReplies(t *testing.T) {
 	if _, err := decodeIndex(nil); err == nil {
 		t.Error("an answer without an index passed")
 	}
-	b, _ = hex.DecodeString("2c000900" + "14000100" + "0800010000000000" + "0500020001000000" + "14000100" + "0800010001000000" + "0500020000000000")
-	got, err := decodeStatus(b)
-	want := []KernelDevice{{"/dev/nbd0", true}, {"/dev/nbd1", false}}
-	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("status %v, %v", got, err)
-	}
 }
 
 func TestAttachWithoutKernel(t *testing.T) {
@@ -116,9 +109,6 @@ func TestAttachWithoutKernel(t *testing.T) {
 	}
 	if err := Detach("/dev/nbd0"); !errors.Is(err, redoubt.ErrUnavailable) {
 		t.Errorf("detach: %v", err)
-	}
-	if _, err := KernelDevices(); !errors.Is(err, redoubt.ErrUnavailable) {
-		t.Errorf("list: %v", err)
 	}
 	if _, err := Attach(context.Background(), AttachOptions{Socket: "/nonexistent", Export: "x", Reconnect: true}); !errors.Is(err, redoubt.ErrInvalid) {
 		t.Errorf("reconnect of no device: %v", err)

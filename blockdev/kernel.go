@@ -128,29 +128,6 @@ func (a attachedDevice) doubt() string {
 		"or there has been a failover since, a mounted file system will corrupt the disk: in that case run redoubt disk detach --force and attach the disk again"
 }
 
-// KernelDevices lists the kernel's NBD devices.
-func KernelDevices() ([]KernelDevice, error) {
-	k, err := dialKernel()
-	if err != nil {
-		return nil, err
-	}
-	defer k.Close()
-	replies, err := k.Execute(genetlink.Message{Header: genetlink.Header{Command: nlStatus, Version: nlVersion}},
-		k.family.ID, netlink.Request)
-	if err != nil {
-		return nil, kernelError("list NBD devices", "", err)
-	}
-	var out []KernelDevice
-	for _, r := range replies {
-		ds, err := decodeStatus(r.Data)
-		if err != nil {
-			return nil, &redoubt.Error{Op: "list NBD devices", Err: err}
-		}
-		out = append(out, ds...)
-	}
-	return out, nil
-}
-
 func kernelError(op, dev string, err error) error {
 	e := &redoubt.Error{Op: op, Object: dev, Err: err}
 	switch {

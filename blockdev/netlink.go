@@ -15,7 +15,6 @@ import (
 //	RECONF.   INDEX SIZE_BYTES? TIMEOUT? DEAD_CONN_TIMEOUT? BACKEND_IDENTIFIER SOCKETS{ITEM{FD}...}?
 //	          the sockets replace connections that were lost
 //	DISCONN.  INDEX
-//	STATUS    INDEX?      reply  DEVICE_LIST{ITEM{INDEX CONNECTED}...}
 const (
 	nlFamily  = "nbd"
 	nlVersion = 1
@@ -23,7 +22,6 @@ const (
 	nlConnect    = 1
 	nlDisconnect = 2
 	nlReconnect  = 3 // NBD_CMD_RECONFIGURE
-	nlStatus     = 5
 
 	attrIndex       = 1  // u32
 	attrSize        = 2  // u64
@@ -33,17 +31,12 @@ const (
 	attrClientFlags = 6  // u64
 	attrSockets     = 7  // nested
 	attrDeadTimeout = 8  // u64, seconds
-	attrDeviceList  = 9  // nested
 	attrBackend     = 10 // string; kernels before 5.14 pass over it
 
 	destroyOnDisconnect = 1 // in attrClientFlags
 
 	attrSockItem = 1 // nested
 	attrSockFD   = 1 // u32
-
-	attrDevItem      = 1 // nested
-	attrDevIndex     = 1 // u32
-	attrDevConnected = 2 // u8
 )
 
 // connectMessage is what CONNECT and RECONFIGURE say. The latter leaves out what
@@ -111,40 +104,4 @@ func decodeIndex(b []byte) (int, error) {
 		return 0, fmt.Errorf("the kernel's reply does not name an NBD device")
 	}
 	return index, nil
-}
-
-// decodeStatus reads the reply to STATUS.
-func decodeStatus(b []byte) ([]KernelDevice, error) {
-	ad, err := netlink.NewAttributeDecoder(b)
-	if err != nil {
-		return nil, err
-	}
-	var out []KernelDevice
-	for ad.Next() {
-		if ad.Type() != attrDeviceList {
-			continue
-		}
-		ad.Nested(func(list *netlink.AttributeDecoder) error {
-			for list.Next() {
-				if list.Type() != attrDevItem {
-					continue
-				}
-				list.Nested(func(item *netlink.AttributeDecoder) error {
-					var d KernelDevice
-					for item.Next() {
-						switch item.Type() {
-						case attrDevIndex:
-							d.Path = devicePath(int(item.Uint32()))
-						case attrDevConnected:
-							d.Connected = item.Uint8() != 0
-						}
-					}
-					out = append(out, d)
-					return nil
-				})
-			}
-			return nil
-		})
-	}
-	return out, ad.Err()
 }

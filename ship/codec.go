@@ -36,16 +36,6 @@ func (c Codec) String() string {
 	return fmt.Sprintf("codec-%d", uint8(c))
 }
 
-// ParseCodec reads a codec's name.
-func ParseCodec(s string) (Codec, error) {
-	for _, c := range []Codec{CodecNone, CodecS2, CodecZstd, CodecAuto} {
-		if c.String() == s {
-			return c, nil
-		}
-	}
-	return 0, &redoubt.Error{Op: "use the compression codec", Object: s, Hint: "the compression codec must be none, s2, zstd or auto", Err: redoubt.ErrInvalid}
-}
-
 // Compressor compresses blocks. It remembers whether compressing pays, so that
 // a stream of incompressible data costs little. It is for one goroutine.
 type Compressor struct {

@@ -16,13 +16,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/disk/trust"
 )
 
-// SendPoint takes a cut, and waits until the secondary site has stored it.
-func (p Premises) SendPoint(ctx context.Context) error {
-	_, err := p.SendLastPoint(ctx)
-	return err
-}
-
-// SendLastPoint is SendPoint, and returns the point if it is in the journal, even with an error.
+// SendLastPoint takes a cut, and waits until the secondary site has stored it. It returns the point
+// if it is in the journal, even with an error.
 func (p Premises) SendLastPoint(ctx context.Context) (at redoubt.Position, _ error) {
 	k, ok := p.kind.(*capturedKind)
 	if !ok || !p.contact.stream().Connected {

@@ -197,7 +197,7 @@ func TestDiskOfAnotherGroupIsTakenIn(t *testing.T) {
 	b.live(b.write('b'))
 	b.cfg.Groups[0].Disks = append(b.cfg.Groups[0].Disks, DiskConfig{Name: "moved", Path: moved.Path})
 	for range 2 {
-		b.must(Check(b.cfg.DataDir, b.cfg.Groups[0]))
+		b.must((&Config{DataDir: b.cfg.DataDir}).Check(b.cfg.Groups[0]))
 		b.live(b.holds('b'))
 		b.must(writeTrace(moved.Path, mark))
 	}

@@ -341,12 +341,7 @@ func (g *Group) openDisks(o *opening) (err error) {
 
 // Check returns what would keep a group from being opened, as far as that can be
 // seen without disturbing a daemon that has it open: disks, what group.json knows of
-// them, and the journal. It changes nothing.
-func Check(dataDir string, cfg GroupConfig) error {
-	return (&Config{DataDir: dataDir}).Check(cfg)
-}
-
-// Check is the function Check, with what host says beside its DataDir. It asks no secondary.
+// them, and the journal. It changes nothing, and asks no secondary.
 func (c *Config) Check(cfg GroupConfig) error {
 	if err := cfg.validate(); err != nil {
 		return err

@@ -14,7 +14,7 @@ func TestCheckBesideTheDaemon(t *testing.T) {
 	b := newLossBed(t)
 	check := func(want error) {
 		t.Helper()
-		if err := Check(b.cfg.DataDir, b.cfg.Groups[0]); !errors.Is(err, want) {
+		if err := (&Config{DataDir: b.cfg.DataDir}).Check(b.cfg.Groups[0]); !errors.Is(err, want) {
 			t.Errorf("%v, want %v", err, want)
 		}
 	}

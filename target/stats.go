@@ -1,8 +1,6 @@
 package target
 
 import (
-	"fmt"
-	"io"
 	"path/filepath"
 
 	"github.com/redoubt-dr/redoubt"
@@ -63,17 +61,3 @@ func Verify(fs vfs.FS, dir string) (Report, error) {
 	return r, nil
 }
 
-// Dump writes the shards and the index runs in a store's folder to w, a line each.
-func Dump(fs vfs.FS, dir string, w io.Writer) error {
-	if err := segment.Dump(fs, filepath.Join(dir, "shards"), w); err != nil {
-		return err
-	}
-	if err := index.Dump(fs, filepath.Join(dir, "index"), w); err != nil {
-		return err
-	}
-	st, err := scrub.Load(fs, filepath.Join(dir, scrub.FileName))
-	if err == nil {
-		_, err = fmt.Fprintf(w, "scrub %+v\n", st)
-	}
-	return err
-}

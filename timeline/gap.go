@@ -80,13 +80,8 @@ func GapAt(gaps []Gap, p redoubt.Position) (Gap, bool) {
 	return Gap{}, false
 }
 
-// Visible returns the newest position at or before the head of the path
-// (Lineage.Path of a position, newest first) that no gap hides. It knows nothing of cuts:
-// see Timeline.Visible.
-func Visible(gaps []Gap, path []redoubt.Stretch) (p redoubt.Position) {
-	return visible(func(p redoubt.Position) (Gap, bool) { return GapAt(gaps, p) }, path)
-}
-
+// visible returns the newest position at or before the head of the path (Lineage.Path of a position,
+// newest first) that no gap hides.
 func visible(hidden func(redoubt.Position) (Gap, bool), path []redoubt.Stretch) (p redoubt.Position) {
 	for _, st := range path {
 		p = redoubt.Position{Epoch: st.Epoch, LSN: st.To}

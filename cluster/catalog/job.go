@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -210,20 +209,6 @@ func (c *Catalog) RunningJob(id redoubt.GroupID) (Job, bool) {
 		return *j, true
 	}
 	return Job{}, false
-}
-
-// RunningJobs returns the jobs of all groups that are under way, by group.
-func (c *Catalog) RunningJobs() []Job {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	var out []Job
-	for _, js := range c.s.jobs {
-		if j := js.running(); j != nil {
-			out = append(out, *j)
-		}
-	}
-	slices.SortFunc(out, func(a, b Job) int { return cmp.Compare(a.Group, b.Group) })
-	return out
 }
 
 // NextJob is the ID of the next job of the group.

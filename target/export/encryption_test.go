@@ -43,12 +43,12 @@ func encrypted(t *testing.T) bool { return strings.HasPrefix(t.Name(), "TestEncr
 
 var testKey = secret.NewKey()
 
-// openOverlayFor is OpenOverlay, with a key if the test is about encrypted files.
+// openOverlayFor opens or creates an overlay, with a key if the test is about encrypted files.
 func openOverlayFor(t *testing.T, path string, base Base, size uint64) (*Overlay, error) {
 	if encrypted(t) {
 		return openOverlay(vfs.OS, path, base, size, true, nil, keyFor(t))
 	}
-	return OpenOverlay(path, base, size)
+	return openOverlay(vfs.OS, path, base, size, true, nil, fileKey{})
 }
 
 func keyFor(t *testing.T) fileKey {

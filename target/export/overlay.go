@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -76,15 +75,6 @@ type Overlay struct {
 	err    error      // latched: after a failed sync nothing succeeds
 
 	skipLimit redoubt.LSN // the last write that may be skipped; guarded by mu
-}
-
-// OpenOverlay opens or makes the overlay files path.data and path.alloc. It is an error if one of
-// them is missing and the other has been used.
-func OpenOverlay(path string, base Base, size uint64) (*Overlay, error) {
-	_, dataErr := os.Stat(path + ".data")
-	fi, logErr := os.Stat(path + ".alloc")
-	unused := logErr == nil && fi.Size() <= allocHeader
-	return openOverlay(vfs.OS, path, base, size, unused || dataErr != nil && logErr != nil, nil, fileKey{})
 }
 
 // openOverlay creates missing files only if create is set. If l is not nil, it checks the files

@@ -12,7 +12,7 @@ import (
 // and a write may cross from one part to the next.
 func TestOverlayOfTheLargestDisk(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "disk")
-	o, err := OpenOverlay(path, zeroBase{}, redoubt.MaxDiskSize)
+	o, err := openOverlayFor(t, path, zeroBase{}, redoubt.MaxDiskSize)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +32,7 @@ func TestOverlayOfTheLargestDisk(t *testing.T) {
 	if err := o.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if o, err = OpenOverlay(path, zeroBase{}, redoubt.MaxDiskSize); err != nil {
+	if o, err = openOverlayFor(t, path, zeroBase{}, redoubt.MaxDiskSize); err != nil {
 		t.Fatal(err)
 	}
 	got := make([]byte, len(want))

@@ -204,7 +204,7 @@ func TestReleasedBlockIsNotLoggedByTheNextSync(t *testing.T) {
 func TestLogOfScatteredWritesIsShortened(t *testing.T) {
 	const size = 16 << 30
 	path := filepath.Join(t.TempDir(), "disk")
-	o, err := OpenOverlay(path, zeroBase{}, size)
+	o, err := openOverlayFor(t, path, zeroBase{}, size)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -216,7 +216,7 @@ func TestLogOfScatteredWritesIsShortened(t *testing.T) {
 	if err := errors.Join(o.Sync(), o.shortenLog(), o.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if o, err = OpenOverlay(path, zeroBase{}, size); err != nil {
+	if o, err = openOverlayFor(t, path, zeroBase{}, size); err != nil {
 		t.Fatal(err)
 	}
 	defer o.Close()

@@ -109,8 +109,8 @@ func TestEncryptedShardsAreReadableAndHidden(t *testing.T) {
 	if bytes.Contains(stored, []byte(marker)) {
 		t.Error("the files contain plaintext")
 	}
-	if bytes.Contains(stored, append(binary.LittleEndian.AppendUint32(nil, ChunkSum(shards[2].ID, 0, shards[2].Data[:chunkSize])),
-		binary.LittleEndian.AppendUint32(nil, ChunkSum(shards[2].ID, 1, shards[2].Data[chunkSize:2*chunkSize]))...)) {
+	if bytes.Contains(stored, append(binary.LittleEndian.AppendUint32(nil, chunkSum(shards[2].ID.bind(), 0, shards[2].Data[:chunkSize])),
+		binary.LittleEndian.AppendUint32(nil, chunkSum(shards[2].ID.bind(), 1, shards[2].Data[chunkSize:2*chunkSize]))...)) {
 		t.Error("the files contain checksums of the plaintext")
 	}
 

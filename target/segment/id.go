@@ -47,9 +47,6 @@ func (id ID) bind() uint32 {
 	return redoubt.Checksum(b)
 }
 
-// ChunkSum returns the checksum of chunk number n of the shard id.
-func ChunkSum(id ID, n int, chunk []byte) uint32 { return chunkSum(id.bind(), n, chunk) }
-
 func chunkSum(bind uint32, n int, chunk []byte) uint32 {
 	return redoubt.ChecksumUpdate(chunkSeed(bind, n), chunk)
 }
