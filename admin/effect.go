@@ -9,7 +9,7 @@ import (
 )
 
 // unchangedHeader is "true" in the answer to a call that found nothing to change, and in a refusal
-// whose only cause is that. Older daemons never send it.
+// whose only cause is that.
 const unchangedHeader = "Redoubt-Unchanged"
 
 // reportEffect makes a call at the daemon, and adds unchangedHeader to its answer.

@@ -117,12 +117,10 @@ func (h *assessment) room(nodes []*adminv1.ClusterNode) {
 		if n.GetRoom() == "" || n.GetState() == states.NodeRemoved {
 			continue
 		}
-		switch free, size := n.GetFreeBytes()>>20, n.GetSizeBytes()>>20; {
-		case n.GetRoom() == "low":
+		free, size := n.GetFreeBytes()>>20, n.GetSizeBytes()>>20
+		if n.GetRoom() == "low" {
 			h.add(health.NodeNearlyFull.New(n.GetId(), free, size))
-		case n.GetNeededBytes() == 0: // Version 0.3.0 does not report it.
-			h.add(health.OlderNodeFull.New(n.GetId(), free, size))
-		default:
+		} else {
 			h.add(health.NodeFull.New(n.GetId(), free, size, n.GetNeededBytes()>>20))
 		}
 	}

@@ -18,11 +18,10 @@ func certified(kind string, d time.Duration) Site {
 }
 
 func TestFullNodeSaysWhatItNeeds(t *testing.T) {
-	for needed, want := range map[uint64]string{256 << 20: "the node continues by itself once 256 MiB are free: enlarge", 0: "enlarge"} {
-		full := &adminv1.ClusterNode{Id: "t2", State: "active", Alive: true, Room: "none", NeededBytes: needed}
-		if r := SiteHealth(Site{Nodes: []*adminv1.ClusterNode{full}}).Reasons; len(r) != 1 || !strings.HasPrefix(r[0].Hint, want) {
-			t.Errorf("got %v, want the hint %q", r, want)
-		}
+	const want = "the node continues by itself once 256 MiB are free: enlarge"
+	full := &adminv1.ClusterNode{Id: "t2", State: "active", Alive: true, Room: "none", NeededBytes: 256 << 20}
+	if r := SiteHealth(Site{Nodes: []*adminv1.ClusterNode{full}}).Reasons; len(r) != 1 || !strings.HasPrefix(r[0].Hint, want) {
+		t.Errorf("got %v, want the hint %q", r, want)
 	}
 }
 

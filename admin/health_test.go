@@ -49,9 +49,6 @@ func TestHealth(t *testing.T) {
 		"damaged": {func(g *adminv1.Group) {
 			g.Verify = &adminv1.VerifyStatus{Suspicion: "x", Trust: &adminv1.Trust{State: "damaged"}}
 		}, "Warning possible-damage"},
-		"damaged, says version 0.3.0": {func(g *adminv1.Group) {
-			g.Verify = &adminv1.VerifyStatus{Suspicion: "possible data damage: the disks, and recovery points and branches after 1:7, may be wrong even if the sites are equal: x"}
-		}, "Warning possible-damage"},
 		"overdue":                      {func(g *adminv1.Group) { g.Verify = &adminv1.VerifyStatus{Overdue: true} }, "Warning unverified"},
 		"differed":                     {func(g *adminv1.Group) { g.Verify = differing(0) }, "Normal"},
 		"differs while resyncing":      {func(g *adminv1.Group) { g.Verify, g.State = differing(3), "Resyncing" }, "Warning copying"},

@@ -43,7 +43,7 @@ func (h *assessment) verification() {
 
 // Damaged reports whether the host may have replicated damage, which no comparison can find.
 func Damaged(st *adminv1.VerifyStatus) bool {
-	return trust.Status{State: trust.State(st.GetTrust().GetState())}.Or(st.GetSuspicion()).State == trust.Damaged
+	return trust.State(st.GetTrust().GetState()) == trust.Damaged
 }
 
 // DifferenceHint says which site has changed according to a verification that found a difference,

@@ -68,6 +68,9 @@ func (t *treeReader) message(m *adminv1.ReadTreeResponse) (ended bool, err error
 	}
 	switch part := m.GetPart().(type) {
 	case *adminv1.ReadTreeResponse_Header:
+		if !part.Header.GetHasAttributes() || !part.Header.GetComparable() { // Files would be restored without their ACLs.
+			return false, fmt.Errorf("the node is too old to send files with all their attributes: %w", redoubt.ErrState)
+		}
 		t.begun = true
 		return false, t.sink.Begin(part.Header)
 	case *adminv1.ReadTreeResponse_Entry:

@@ -167,7 +167,7 @@ func (g *Gateway) serve(c *conn) {
 	generation, err := g.refreshExports(c.ctx)
 	if err != nil {
 		c.complain("cannot serve an NBD client, because the disks are unavailable", "err", err,
-			"hint", "run redoubt status; if the node that serves the disks has an older version, connect on that node")
+			"hint", "run redoubt status")
 		return
 	}
 	defer context.AfterFunc(generation, func() { time.AfterFunc(eraPatience, c.giveUp) })()

@@ -16,7 +16,7 @@ func (g *Gateway) Flush(ctx context.Context, s *Server) (release func(), unflush
 		releaseOthers := release
 		releaseNode, clients, err := g.flushAt(ctx, node)
 		if err != nil {
-			unflushed = append(unflushed, "the clients on node "+string(node)+", which does not respond or runs an older version")
+			unflushed = append(unflushed, "the clients on node "+string(node)+", which does not respond")
 			continue
 		}
 		release = func() { releaseNode(); releaseOthers() }

@@ -27,7 +27,6 @@ type Client struct {
 	received chan struct{} // closed when the last request so far has its response; nil if there was none
 	failed   error         // why no more responses arrive; only the request that receives next uses it
 
-	revision  int    // of the server's protocol, known after Open
 	hashBytes uint64 // of answers so far
 }
 
@@ -133,9 +132,7 @@ func (c *Client) Open(a Ask) (Opened, error) {
 	if b, err = c.request(frameOpen, b, frameOpened); err != nil {
 		return Opened{}, err
 	}
-	o, err := wire.DecodeJSON[Opened](b)
-	c.revision = o.Revision
-	return o, err
+	return wire.DecodeJSON[Opened](b)
 }
 
 // AskSums asks for the sums of count chunks of a disk. Every server answers for WindowChunks.

@@ -3,7 +3,6 @@ package compare
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"slices"
 	"time"
 
@@ -13,7 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/disk/trust"
 )
 
-// This file has both ends of the requests that revision 1 of the protocol added.
+// This file has both ends of the requests that tell a standing, save blocks and read data.
 
 const (
 	// MaxRead is the most bytes of one Client.Read.
@@ -33,19 +32,19 @@ type Standing struct {
 	Full      int64   `json:"full,omitempty"`      // when the last pass over all data finished
 	Overdue   int64   `json:"overdue,omitempty"`   // when the next one is overdue; 0: never
 	Suspicion string  `json:"suspicion,omitempty"` // why the disks may have changed since
-	// Trust is the state of the source's disks. Read it with Status, because version 0.3.0 has only Suspicion.
+	// Trust is the state of the source's disks. Read it with Status, because version 0.3.0 stored only Suspicion.
 	Trust trust.Status `json:"trust,omitzero"`
 	// Uncompared says that Suspicion includes an outside change that no comparison has examined.
 	Uncompared bool `json:"uncompared,omitempty"`
 	// Accepted is the last warning of possible damage that an operator has accepted.
 	Accepted string `json:"accepted,omitempty"`
-	// Every is the period of verification, 0 for none. It is nil for a released source.
+	// Every is the period of verification, 0 for none. It is nil if an earlier version stored the standing.
 	Every *time.Duration `json:"every,omitempty"`
 	// CannotHeal says why the source does not send the data that the server has lost.
 	CannotHeal string `json:"cannot_heal,omitempty"`
 }
 
-// Status returns the state of the source's disks, whichever version has sent or stored s.
+// Status returns the state of the source's disks, whichever version has stored s.
 func (s Standing) Status() trust.Status { return s.Trust.Or(s.Suspicion) }
 
 // oversized reports whether s has more than Tell sends.
@@ -77,14 +76,6 @@ type readRequest struct {
 
 // call sends a request as JSON and returns the body of its answer.
 func (c *Client) call(typ uint8, request any, answer uint8) ([]byte, error) {
-	return c.callSince(1, typ, request, answer)
-}
-
-// callSince is call for a request that a later revision has added.
-func (c *Client) callSince(revision int, typ uint8, request any, answer uint8) ([]byte, error) {
-	if c.revision < revision {
-		return nil, &redoubt.Error{Op: "compare disks", Err: fmt.Errorf("the other site runs an older redoubtd that does not support this request: %w", redoubt.ErrVersion), Hint: "upgrade Redoubt at the other site"}
-	}
 	b, err := json.Marshal(request)
 	if err != nil {
 		return nil, err
@@ -92,8 +83,7 @@ func (c *Client) callSince(revision int, typ uint8, request any, answer uint8) (
 	return c.request(typ, b, answer)
 }
 
-// Tell has the server store s for the group that was opened last. Like Save and Read, it
-// returns redoubt.ErrVersion if the server is too old for it. See StandingStore for kept.
+// Tell has the server store s for the group that was opened last. See StandingStore for kept.
 func (c *Client) Tell(s Standing) (kept string, err error) {
 	if s.Last != nil {
 		brief := *s.Last

@@ -109,7 +109,7 @@ func (p *serverConn) listLost(b []byte) ([]byte, error) {
 }
 
 func (c *Client) listLost(d redoubt.Disk, from, maxBytes uint64) (a lostAnswer, err error) {
-	b, err := c.callSince(2, frameListLost, lostRequest{d.ID, from, maxBytes}, frameLost)
+	b, err := c.call(frameListLost, lostRequest{d.ID, from, maxBytes}, frameLost)
 	if err == nil {
 		a, err = wire.DecodeJSON[lostAnswer](b)
 	}

@@ -2,7 +2,6 @@ package compare
 
 import (
 	"context"
-	"errors"
 	"net"
 	"slices"
 	"testing"
@@ -119,18 +118,6 @@ func TestReadIsRefusedUnlessTheImageAllowsIt(t *testing.T) {
 			t.Errorf("%s: %d bytes, %v", name, len(got), err)
 		}
 		c.Close()
-	}
-}
-
-// A released server would end the connection at a request that it does not know.
-func TestNewRequestsAreNotSentToAReleasedServer(t *testing.T) {
-	c := newWorld(t, smallDisk).dial() // without Open, the revision is that of a released server
-	_, saveErr := c.Save([]DiskExtent{{}})
-	_, tellErr := c.Tell(Standing{})
-	for _, err := range []error{tellErr, saveErr} {
-		if !errors.Is(err, redoubt.ErrVersion) {
-			t.Error(err)
-		}
 	}
 }
 

@@ -25,24 +25,23 @@ const (
 	frameReport   uint8 = 9 // c: Record as JSON
 	frameNoted    uint8 = 10
 
-	// Since revision 1.
 	frameStanding uint8 = 11 // c: Standing as JSON; answered by frameNoted
 	frameSave     uint8 = 12 // c: saveRequest as JSON; answered by frameNoted with a name
 	frameRead     uint8 = 13 // c: readRequest as JSON
 	frameData     uint8 = 14 // s: the bytes
 
-	// Since revision 2.
 	frameListLost uint8 = 15 // c: lostRequest as JSON
 	frameLost     uint8 = 16 // s: lostAnswer as JSON
 )
 
-// revision counts the additions to the protocol. A server states it in Opened.
+// revision counts the additions to the protocol. A server states it in Opened, and a
+// client of version 0.6.0 checks it.
 const revision = 2
 
 const (
 	// WindowChunks is the most chunks of one question.
 	WindowChunks = 64
-	// wideWindow is the most chunks of a request for sums since revision 1.
+	// wideWindow is the most chunks of a request for sums.
 	wideWindow = 4096
 	// slots is how many positions one connection has open.
 	slots = 2

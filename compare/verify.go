@@ -320,10 +320,7 @@ func blocks(size uint64) uint64 { return (size + LeafSize - 1) / LeafSize }
 // windowEnd returns where the window ends that begins at from. A window has at most WindowChunks
 // chunks of data here, but may span many more chunks of holes.
 func (v *verification) windowEnd(d redoubt.Disk, from uint64) (uint64, error) {
-	span, data := uint64(WindowChunks), uint64(WindowChunks)
-	if v.c.revision >= 1 {
-		span = wideWindow
-	}
+	span, data := uint64(wideWindow), uint64(WindowChunks)
 	if v.budget > 0 {
 		data = min(data, chunks(v.budget))
 		if v.l.holeStride > 0 {

@@ -28,7 +28,7 @@ const (
 type Answer struct {
 	Refused  string `json:"refused,omitempty"` // why; empty: granted
 	Hint     string `json:"hint,omitempty"`
-	Repeated bool   `json:"repeated,omitempty"` // the group was in the requested state already; older versions never say so
+	Repeated bool   `json:"repeated,omitempty"` // the group was in the requested state already
 }
 
 // Err returns the refusal as an error that wraps redoubt.ErrState, or nil.

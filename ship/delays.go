@@ -25,7 +25,7 @@ type Scan struct {
 
 // sendDelays tells the receiver if they have changed.
 func (x *session) sendDelays() error {
-	if !x.pieces || x.s.o.Delays == nil {
+	if x.s.o.Delays == nil {
 		return nil
 	}
 	d := x.s.o.Delays()

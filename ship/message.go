@@ -63,7 +63,7 @@ type Hello struct {
 	// sender's: the disks must be compared. Set by the Sender.
 	DiffersAt redoubt.LSN `json:"differs_at,omitempty"`
 	// FirstEpoch is, with Reverse, the epoch that the failover began. The epochs after it only changed
-	// the node that serves the disks. An older version sends 0.
+	// the node that serves the disks.
 	FirstEpoch redoubt.Epoch `json:"first_epoch,omitempty"`
 	// ChecksStored says, with Reverse, that the sender checks Welcome.Last against the stored history if
 	// its journal no longer has that record.
@@ -159,16 +159,17 @@ type Welcome struct {
 	Gap     bool             `json:"gap,omitempty"`  // what is committed ends in a gap: there are no points until a baseline
 	Life    string           `json:"life,omitempty"` // of the source, as the receiver knows it
 	Second  *Second          `json:"second,omitempty"`
-	Nodes   []string         `json:"nodes,omitempty"` // the members of the secondary's cluster; an older version names none
+	Nodes   []string         `json:"nodes,omitempty"` // the members of the secondary's cluster
 	// Restored, with Compare or Anew, says why the sender lacks stored writes, if that was unknown
 	// when the copy was ordered.
 	Restored string `json:"restored,omitempty"`
 	// Uncompared describes a change that another program made to an image and that has not been
 	// verified. It is set when the host is told to copy its disks.
 	Uncompared string `json:"uncompared,omitempty"`
-	// Cuts confirms Hello.Cuts. An older receiver would offer every record as a recovery point.
+	// Cuts confirms Hello.Cuts. A receiver that ignored it would offer every record as a recovery point.
 	Cuts bool `json:"cuts,omitempty"`
-	// Pieces says that the receiver takes framePiece and frameDelays. Set by the Receiver.
+	// Pieces says that the receiver takes framePiece and frameDelays. Set by the Receiver,
+	// because a sender of version 0.6.0 checks it.
 	Pieces bool `json:"pieces,omitempty"`
 	// SharedLink says that the source ships no faster than its share of its site's limit.
 	SharedLink bool `json:"shared_link,omitempty"`
@@ -179,8 +180,7 @@ type Welcome struct {
 	Run    Run  `json:"run,omitempty"`
 	// Last is the fingerprint of the last record that the stream builds on, if the receiver knows it.
 	Last Fingerprint `json:"last,omitzero"`
-	// Fingerprints, in the answer to a probe, tells a host whose journal is empty from an older
-	// version, which never sets Last.
+	// Fingerprints, in a host's answer to a probe, confirms that it sets Last unless its journal is empty.
 	Fingerprints bool `json:"fingerprints,omitempty"`
 	// Disputed says that a relay has delivered a run of the sender which contradicts Last.
 	Disputed bool `json:"disputed,omitempty"`

@@ -41,14 +41,10 @@ func (s *Sender) nextDelta() (codec Codec, most int) {
 }
 
 // writeDelta sends a delta whose checksum is sum. Under a limit that may take minutes,
-// so it travels in pieces, between which heartbeats pass. An older receiver gets one slow frame.
+// so it travels in pieces, between which heartbeats pass.
 func (x *session) writeDelta(sum uint32, parts [][]byte) error {
-	switch {
-	case x.s.rate() == 0:
+	if x.s.rate() == 0 {
 		return x.explain(x.conn.SendSummed(frameDelta, sum, parts...))
-	case !x.pieces:
-		x.conn.Lock()
-		defer x.conn.Unlock()
 	}
 	w := bufio.NewWriterSize(pacedWriter{x}, maxPiece)
 	if err := wire.WriteSummed(w, frameDelta, sum, parts...); err != nil {
@@ -80,12 +76,7 @@ func (w pacedWriter) Write(p []byte) (done int, err error) {
 		if err := x.s.o.Pacer.Wait(x.ctx, int64(cost)); err != nil {
 			return done, err
 		}
-		if x.pieces {
-			err = x.write(framePiece, p[done:done+n])
-		} else if _, err = x.conn.Out.Write(p[done : done+n]); err != nil {
-			err = x.explain(err)
-		}
-		if err != nil {
+		if err := x.write(framePiece, p[done:done+n]); err != nil {
 			return done, err
 		}
 		done += n

@@ -27,8 +27,8 @@ const (
 	frameWhole     uint8 = 11 // r: fully redundant position, epoch u64, LSN u64; only if both sides said Whole
 	frameNotice    uint8 = 12 // r: nothing: there is news, ask for a Welcome; only if Hello said Notices
 	frameTroubles  uint8 = 13 // r: []Trouble as JSON, before Welcome and later; only if Hello said Troubles
-	framePiece     uint8 = 14 // s: the next bytes of a frameDelta; only if Welcome said Pieces
-	frameDelays    uint8 = 15 // s: Delays as JSON; only if Welcome said Pieces
+	framePiece     uint8 = 14 // s: the next bytes of a frameDelta
+	frameDelays    uint8 = 15 // s: Delays as JSON
 	frameSeal      uint8 = 16 // s: the seal of the next delta; only in a Delivery
 )
 

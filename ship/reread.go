@@ -18,7 +18,7 @@ import (
 // time of reading, and the receiver offers no point from the record up to that head.
 // The same goes for a resize record whose range was filled by the copy records after it.
 //
-// The note is an entry of KindBaseline whose data is rereadTag and the head. Older receivers ignore it.
+// The note is an entry of KindBaseline whose data is rereadTag and the head.
 const rereadTag = "reread\x00\x01"
 
 // noteReread adds a reread note at the present LSN.

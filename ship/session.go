@@ -25,7 +25,6 @@ type session struct {
 	hello Hello
 	to    *depositor // takes the deltas; nil: conn does
 
-	pieces bool   // see Welcome.Pieces
 	points bool   // the receiver had a baseline
 	delays Delays // as they were told last; owned by sendHeartbeats
 
@@ -125,7 +124,7 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 	x := &session{s: s, cur: cur, conn: newSenderConn(conn, s.o.PeerTimeout), hello: h, to: p.to, free: make(chan struct{}, s.o.Window), dirtyDone: make(chan struct{})}
 	x.ctx, x.end = context.WithCancelCause(ctx)
 	x.conn.Out = &limitedWriter{ctx: x.ctx, conn: conn, rate: s.o.RateLimit}
-	x.pieces, x.points = w.Pieces, w.Baseline != 0
+	x.points = w.Baseline != 0
 	defer x.end(nil)
 	stop2 := context.AfterFunc(x.ctx, func() { conn.Close() })
 	defer stop2()

@@ -12,7 +12,7 @@ import (
 // group: that its nodes have no majority, or no room. The sender's operator is told.
 type Trouble struct {
 	Critical bool   `json:"critical,omitempty"`
-	Notice   bool   `json:"notice,omitempty"` // a lasting fact that does not affect health; older hosts show a warning
+	Notice   bool   `json:"notice,omitempty"` // a lasting fact that does not affect health
 	Code     string `json:"code"`             // of the reason, as package admin has it
 	Text     string `json:"text"`
 	Hint     string `json:"hint,omitempty"`

@@ -49,7 +49,7 @@ func (h *Host) Belongs(ctx context.Context, name string) error {
 	err := error(redoubt.ErrNotFound)
 	for i := 0; i < len(groups) && errors.Is(err, redoubt.ErrNotFound); i++ { // of a group that it does not know the secondary says nothing
 		err = groups[i].contact.anyTarget(ctx, groups[i].contact.hello(), func(addr string, w ship.Welcome) error {
-			if len(w.Nodes) == 0 || slices.Contains(w.Nodes, name) {
+			if slices.Contains(w.Nodes, name) {
 				return nil
 			}
 			return fmt.Errorf("the node at %s reports that the node connecting to this host is not a member of the secondary site: %w", addr, redoubt.ErrDenied)

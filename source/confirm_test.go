@@ -84,9 +84,9 @@ func TestTakeoverIsConfirmed(t *testing.T) {
 	if err := h.Belongs(t.Context(), "spare"); !errors.Is(err, redoubt.ErrDenied) || redoubt.Hint(err) == "" {
 		t.Errorf("a node that was never let in: %v", err)
 	}
-	there.knows.Store(&ship.Welcome{}) // of an older version
-	if err := h.Belongs(t.Context(), "t3"); err != nil {
-		t.Errorf("the secondary does not say who its members are: %v", err)
+	there.knows.Store(&ship.Welcome{})
+	if err := h.Belongs(t.Context(), "t3"); !errors.Is(err, redoubt.ErrDenied) {
+		t.Errorf("a site that names no members: %v", err)
 	}
 	one := redoubt.Lineage{{Epoch: 1}}
 	two := append(one[:1:1], redoubt.Fork{Epoch: 2, Parent: 1})

@@ -17,7 +17,7 @@ func TestComparisonsGoToTheOwnerFirst(t *testing.T) {
 	}{
 		"nothing heard":       {heard{}, []string{"t1", "t2", "t3"}},
 		"an owner":            {heard{welcome: &ship.Welcome{OwnerAddr: "t3"}, at: now}, []string{"t3", "t1", "t2"}},
-		"an older node":       {heard{welcome: &ship.Welcome{}, at: now}, []string{"t1", "t2", "t3"}},
+		"no owner":            {heard{welcome: &ship.Welcome{}, at: now}, []string{"t1", "t2", "t3"}},
 		"the owner is silent": {heard{welcome: &ship.Welcome{OwnerAddr: "t3"}, at: now.Add(-time.Minute)}, []string{"t1", "t2", "t3"}},
 	} {
 		if c.last = test.last; !slices.Equal(c.compareTargets(), test.want) {

@@ -41,7 +41,7 @@ func (r *replicatedDisks) ReadCurrent(id redoubt.DiskID, p []byte, off uint64) e
 	ctx, cancel := context.WithTimeout(r.ctx, warnTimeout)
 	defer cancel()
 	err := r.host.verifying.standing.do(ctx, func() error { return r.tellStanding(ctx) })
-	// Other errors, such as that of an older version, would stop replication for good.
+	// Other errors would stop replication for good.
 	if ctx.Err() != nil || errors.Is(err, redoubt.ErrUnavailable) || errors.Is(err, redoubt.ErrDenied) {
 		return fmt.Errorf("the secondary site must first be warned of damaged data: %w", errors.Join(err, redoubt.ErrUnavailable))
 	}

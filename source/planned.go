@@ -96,7 +96,7 @@ func (p *planned) round(ctx context.Context) time.Duration {
 	case w.Epoch > p.authority.Role().Epoch:
 		p.handleNewerEpoch(w)
 		return p.cfg.PollInterval
-	case !w.Jobs: // an older node answered: it does not know
+	case !w.Jobs: // The answer does not say whether a job is under way.
 		p.noteNews()
 		return p.cfg.PollInterval
 	}

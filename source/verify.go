@@ -145,7 +145,7 @@ func newVerifier(g *Group) *verifier {
 
 // load reads the state and the stored sums. The journal is open, and the disks are not yet.
 func (v *verifier) load() (err error) {
-	// Released versions kept a cursor and a state key while they compared.
+	// The journal may still have a cursor and a state key that earlier versions stored while they compared.
 	if err := v.journal.RemoveCursor("verify"); err != nil && !errors.Is(err, redoubt.ErrNotFound) {
 		return err
 	}
@@ -163,7 +163,7 @@ func (v *verifier) load() (err error) {
 	}
 	stored, ok, err := loadState[struct {
 		verifyState
-		trust.Released
+		trust.OldGroup
 	}](v.core, verifyStateKey)
 	if err != nil {
 		return err

@@ -15,7 +15,7 @@ const methodContact = "target.contact" // contacts of the groups that the caller
 
 // Contact is what is known of a group's writer.
 type Contact struct {
-	UUID     string        `json:"uuid,omitempty"` // of the group; "": of a node of an earlier version
+	UUID     string        `json:"uuid,omitempty"` // of the group
 	Epoch    redoubt.Epoch `json:"epoch"`
 	Head     redoubt.LSN   `json:"head"`           // last LSN in its journal
 	HeadTime int64         `json:"head_time"`      // time of that write, Unix nanoseconds
@@ -126,7 +126,7 @@ func (t *contactTable) learn(id redoubt.GroupID, c Contact) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	old := t.contacts[id]
-	if c.UUID != "" && c.UUID != old.UUID {
+	if c.UUID != old.UUID {
 		old = Contact{} // of another group of that name
 	}
 	// An older report may arrive late, but not by long. After that, it means that a clock was set back.

@@ -139,8 +139,8 @@ func (o *operator) recordJobReport(ctx context.Context, g catalog.Group, r *ship
 }
 
 // downtimeAtHost returns the nanoseconds since a host stopped its writes, or began to shut their machine
-// down. A host of version 0.3.0 does not report the shutdown, although it may have read a captured VM's
-// disks for hours since, so the whole job counts then.
+// down. If the host of a captured group does not report the shutdown, it may have read the disks
+// for hours since, so the whole job counts.
 func (o *operator) downtimeAtHost(id redoubt.GroupID, r *ship.JobReport) int64 {
 	_, captured := o.catalog.NewestCut(id)
 	if j, ok := o.catalog.Job(id, r.ID); ok && captured && r.Down == 0 {

@@ -2,7 +2,6 @@ package target
 
 import (
 	"bytes"
-	"context"
 	"math"
 	"os"
 	"path/filepath"
@@ -92,24 +91,12 @@ func TestPartlyLostShardOfALockedGroupMoves(t *testing.T) {
 	}
 }
 
-// Version 0.5.0 can be asked neither for the gaps of a shard nor for its good parts.
-func TestDamageNextToAnOlderNode(t *testing.T) {
+func TestShardCountsBeforeTheCatalogListsIt(t *testing.T) {
 	f, ctx := damagedSite(t), t.Context()
 	f.st.Close()
-	h, older := f.holder(0), f.holder(2)
-	for _, method := range []string{"target.gaps", "target.salvage"} {
-		older.rpc.Handle(method, func(context.Context, pki.Identity, []byte) ([]byte, error) { return nil, redoubt.ErrNotFound })
-	}
-	h.flipAt(t, 30, everyShard)
-	f.holder(1).flipAt(t, 70, everyShard)
-	f.check(f.retained(), 1)
-	f.s.scrubbed(h)
-	f.s.scrubbed(f.holder(1))
-	f.s.eventually("the repair", func() bool { return h.flawless() && f.holder(1).flawless() })
-
-	// The older node's shard counts, even if the catalog does not list it yet.
+	h, other := f.holder(0), f.holder(2)
 	sr, sg := f.manifest(1, 0)
-	sg.Stored, sg.Nodes = 0, []redoubt.NodeID{h.id, "gone", older.id}
+	sg.Stored, sg.Nodes = 0, []redoubt.NodeID{h.id, "gone", other.id}
 	if gaps, certain := h.store.shards.Unrecoverable(ctx, sr, sg, 1); len(gaps) > 0 || !certain {
 		t.Errorf("%v cannot be recovered; certain: %v", gaps, certain)
 	}

@@ -44,7 +44,7 @@ func standingOf(c *catalog.Catalog, g *catalog.Group) (compare.Standing, error) 
 	if told.UUID != g.UUID {
 		told = groupStanding{}
 	}
-	// The list has the results of released sources, and has each result a moment earlier.
+	// The list has the results that earlier versions stored, and has each result a moment earlier.
 	for _, v := range slices.Backward(c.Verifications(g.ID)) {
 		if !v.Compared {
 			continue

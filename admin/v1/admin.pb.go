@@ -216,8 +216,7 @@ type PointSpec struct {
 	//	*PointSpec_LatestApp
 	//	*PointSpec_LatestCrash
 	At isPointSpec_At `protobuf_oneof:"at"`
-	// The newest point from before any open suspicion of mass encryption. It overrides at. Older nodes
-	// ignore this field, so also set at to something that they refuse, such as a bookmark with a space.
+	// The newest point from before any open suspicion of mass encryption. It overrides at.
 	LatestClean   bool `protobuf:"varint,130,opt,name=latest_clean,json=latestClean,proto3" json:"latest_clean,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -397,7 +396,7 @@ type Disk struct {
 	Unfrozen       bool                   `protobuf:"varint,16,opt,name=unfrozen,proto3" json:"unfrozen,omitempty"`                                   // it is in use, and no hook freezes it for a planned failover; in answers of ListExports
 	UnknownClients uint32                 `protobuf:"varint,17,opt,name=unknown_clients,json=unknownClients,proto3" json:"unknown_clients,omitempty"` // those of clients whose program is not known, over TCP or from a container; in answers of ListExports
 	Devices        []string               `protobuf:"bytes,18,rep,name=devices,proto3" json:"devices,omitempty"`                                      // block devices and files of nbdfuse that may show the disk on a protected host; in answers of ListExports
-	Flushes        bool                   `protobuf:"varint,19,opt,name=flushes,proto3" json:"flushes,omitempty"`                                     // the daemon is new enough to flush mounted file systems before a move; in answers of ListExports
+	Flushes        bool                   `protobuf:"varint,19,opt,name=flushes,proto3" json:"flushes,omitempty"`                                     // true in answers of ListExports: mounted file systems are flushed before a move
 	Share          *Share                 `protobuf:"bytes,20,opt,name=share,proto3" json:"share,omitempty"`                                          // unset unless these disks are shared over iSCSI
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

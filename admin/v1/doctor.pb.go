@@ -27,7 +27,7 @@ type DiagnoseRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Site  bool                   `protobuf:"varint,1,opt,name=site,proto3" json:"site,omitempty"` // a node also asks the other nodes and the protected hosts
 	// A node returns only the findings of the site's checklist, in its order. That is cheap, because
-	// it connects to nobody. An older daemon ignores this field, and returns no finding with an item.
+	// it connects to nobody.
 	Checklist     bool `protobuf:"varint,2,opt,name=checklist,proto3" json:"checklist,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

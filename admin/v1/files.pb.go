@@ -382,7 +382,7 @@ type ReadTreeRequest struct {
 	Path    []byte                 `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`
 	Extents bool                   `protobuf:"varint,4,opt,name=extents,proto3" json:"extents,omitempty"` // list where sparse files have data, which means reading them twice
 	Only    []byte                 `protobuf:"bytes,5,opt,name=only,proto3" json:"only,omitempty"`        // if set, a path below path: the tree has only that, and the directories that lead to it
-	// With either of these fields, hard links are sent as separate files. See TreeHeader.comparable.
+	// With either of these fields, hard links are sent as separate files.
 	NoContent     bool     `protobuf:"varint,6,opt,name=no_content,json=noContent,proto3" json:"no_content,omitempty"` // send the entries without their data
 	Paths         [][]byte `protobuf:"bytes,7,rep,name=paths,proto3" json:"paths,omitempty"`                           // like only, for several paths; those that do not exist are left out
 	unknownFields protoimpl.UnknownFields
@@ -621,8 +621,8 @@ type TreeHeader struct {
 	Point         string                 `protobuf:"bytes,1,opt,name=point,proto3" json:"point,omitempty"` // EPOCH:LSN or branch:ID
 	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
 	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	HasAttributes bool                   `protobuf:"varint,4,opt,name=has_attributes,json=hasAttributes,proto3" json:"has_attributes,omitempty"` // false if the node is too old to send ACLs and extended attributes
-	Comparable    bool                   `protobuf:"varint,5,opt,name=comparable,proto3" json:"comparable,omitempty"`                            // false if the node is too old for no_content, paths, changed and inode
+	HasAttributes bool                   `protobuf:"varint,4,opt,name=has_attributes,json=hasAttributes,proto3" json:"has_attributes,omitempty"` // always true: the node sends ACLs and extended attributes
+	Comparable    bool                   `protobuf:"varint,5,opt,name=comparable,proto3" json:"comparable,omitempty"`                            // always true: the node knows no_content, paths, changed and inode
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1248,7 +1248,7 @@ type ListFileVersionsResponse struct {
 	Warnings []string               `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	NoLeader bool                   `protobuf:"varint,7,opt,name=no_leader,json=noLeader,proto3" json:"no_leader,omitempty"`
 	Deleted  []*FileVersion         `protobuf:"bytes,8,rep,name=deleted,proto3" json:"deleted,omitempty"` // with the point from which to restore them; most recently deleted first
-	// False if the node is too old to compare content and to find the start of a deletion.
+	// Always true: the node compares content, and finds the start of a deletion.
 	ByContent     bool `protobuf:"varint,9,opt,name=by_content,json=byContent,proto3" json:"by_content,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -692,8 +692,7 @@ func (x *DeleteGroupResponse) GetWarnings() []string {
 }
 
 // CreateGroup, ChangeGroup, DeleteGroup, GrowDisk and RemoveDisk can name a host. A node forwards
-// such a request, and the host accepts it only if it sets source.allow_remote_protect. An older
-// daemon would ignore the name, so first call ListHostDisks, which it refuses.
+// such a request, and the host accepts it only if it sets source.allow_remote_protect.
 type ListHostDisksRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Host          string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"` // empty: a node asks all hosts, and a host reports on itself
@@ -786,7 +785,7 @@ func (x *ListHostDisksResponse) GetHosts() []*HostDisks {
 type HostDisks struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Host           string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
-	State          string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`                                          // "listed", "unreachable", "outdated" or "failed", as in HostInventory
+	State          string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`                                          // "listed", "unreachable" or "failed", as in HostInventory
 	Problem        string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`                                      // why the state is not "listed"
 	Hint           string                 `protobuf:"bytes,4,opt,name=hint,proto3" json:"hint,omitempty"`                                            // how to fix the problem
 	ProtectAllowed bool                   `protobuf:"varint,5,opt,name=protect_allowed,json=protectAllowed,proto3" json:"protect_allowed,omitempty"` // the host sets source.allow_remote_protect

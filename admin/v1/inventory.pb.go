@@ -120,7 +120,6 @@ type HostInventory struct {
 	// "listed": machines is complete, and may be empty.
 	// "no-libvirt": the host is not a hypervisor. This is not a problem.
 	// "unreachable": the node cannot connect to the host.
-	// "outdated": the host runs a version that cannot list its machines.
 	// "failed": the host answered with an error, for example because libvirt is not responding.
 	State   string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
 	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"` // why the state is not "listed" or "no-libvirt"
@@ -129,7 +128,7 @@ type HostInventory struct {
 	ProtectAllowed  bool                `protobuf:"varint,5,opt,name=protect_allowed,json=protectAllowed,proto3" json:"protect_allowed,omitempty"`
 	AllowHint       string              `protobuf:"bytes,6,opt,name=allow_hint,json=allowHint,proto3" json:"allow_hint,omitempty"`                    // how to allow it, if the state is "listed" and it is not allowed
 	Machines        []*InventoryMachine `protobuf:"bytes,7,rep,name=machines,proto3" json:"machines,omitempty"`                                       // sorted by name
-	SnapshotCapture bool                `protobuf:"varint,8,opt,name=snapshot_capture,json=snapshotCapture,proto3" json:"snapshot_capture,omitempty"` // the host knows ProtectMachineRequest.capture; an older one would ignore it
+	SnapshotCapture bool                `protobuf:"varint,8,opt,name=snapshot_capture,json=snapshotCapture,proto3" json:"snapshot_capture,omitempty"` // true in the answer of every host: it knows ProtectMachineRequest.capture
 	// The host itself as a whole server, whatever the state is. It has no state and no disks, and is
 	// missing if the host is too old for ProtectMachineRequest.server and ReleaseMachine.
 	Server *InventoryMachine `protobuf:"bytes,9,opt,name=server,proto3" json:"server,omitempty"`
@@ -498,7 +497,7 @@ type ProtectMachineRequest struct {
 	Capture  string `protobuf:"bytes,8,opt,name=capture,proto3" json:"capture,omitempty"`   // "continuous" or "snapshot"; empty: as before, or as the site policies say
 	Interval string `protobuf:"bytes,9,opt,name=interval,proto3" json:"interval,omitempty"` // between two snapshots, such as "10s"; empty: as before, or as the site policies say
 	// Protect the host itself, as "redoubt server protect" does. name, capture and cancel must be
-	// empty, so an older host refuses the request. exclude has the kernel's names of disks.
+	// empty. exclude has the kernel's names of disks.
 	Server        bool `protobuf:"varint,10,opt,name=server,proto3" json:"server,omitempty"`
 	Accept        bool `protobuf:"varint,11,opt,name=accept,proto3" json:"accept,omitempty"`            // with server: apply the fixes, accept the other problems and remove missing disks
 	NoFix         bool `protobuf:"varint,12,opt,name=no_fix,json=noFix,proto3" json:"no_fix,omitempty"` // with server: leave the boot configuration as it is

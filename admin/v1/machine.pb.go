@@ -41,8 +41,7 @@ type Machine struct {
 	Obstacle     string `protobuf:"bytes,20,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
 	ObstacleHint string `protobuf:"bytes,21,opt,name=obstacle_hint,json=obstacleHint,proto3" json:"obstacle_hint,omitempty"`
 	StartFailed  bool   `protobuf:"varint,22,opt,name=start_failed,json=startFailed,proto3" json:"start_failed,omitempty"` // the VM is off, and problem says why it cannot start; only its host reports this
-	// What kind of problem it is: "half-merged", "stale-overlays" or "other". Only its host reports
-	// this, and version 0.3.0 does not.
+	// What kind of problem it is: "half-merged", "stale-overlays" or "other". Only its host reports this.
 	ProblemKind   string `protobuf:"bytes,23,opt,name=problem_kind,json=problemKind,proto3" json:"problem_kind,omitempty"`
 	Server        bool   `protobuf:"varint,24,opt,name=server,proto3" json:"server,omitempty"`        // the machine is the protected host itself, and not one of its VMs
 	Hypervisor    string `protobuf:"bytes,25,opt,name=hypervisor,proto3" json:"hypervisor,omitempty"` // as in HostInventory

@@ -273,12 +273,12 @@ type VerifyStatus struct {
 	FullFinished   *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=full_finished,json=fullFinished,proto3" json:"full_finished,omitempty"` // when a pass last read all data; unset: never
 	OverdueAt      *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=overdue_at,json=overdueAt,proto3" json:"overdue_at,omitempty"`          // unset: there is no schedule
 	Overdue        bool                   `protobuf:"varint,12,opt,name=overdue,proto3" json:"overdue,omitempty"`
-	Suspicion      string                 `protobuf:"bytes,13,opt,name=suspicion,proto3" json:"suspicion,omitempty"`                                 // why the disks may have changed behind the daemon's back
-	Obstacle       string                 `protobuf:"bytes,14,opt,name=obstacle,proto3" json:"obstacle,omitempty"`                                   // why an automatic pass cannot finish at present (source)
-	RepairedBytes  uint64                 `protobuf:"varint,15,opt,name=repaired_bytes,json=repairedBytes,proto3" json:"repaired_bytes,omitempty"`   // by the last repair since the daemon's start (source)
-	RepairBranch   string                 `protobuf:"bytes,16,opt,name=repair_branch,json=repairBranch,proto3" json:"repair_branch,omitempty"`       // has what these bytes were before
-	Trust          *Trust                 `protobuf:"bytes,17,opt,name=trust,proto3" json:"trust,omitempty"`                                         // unset by version 0.3.0, which has only suspicion
-	SuspectedDisks []string               `protobuf:"bytes,18,rep,name=suspected_disks,json=suspectedDisks,proto3" json:"suspected_disks,omitempty"` // the names of the disks that suspicion is about; empty from version 0.3.0
+	Suspicion      string                 `protobuf:"bytes,13,opt,name=suspicion,proto3" json:"suspicion,omitempty"`                               // why the disks may have changed behind the daemon's back
+	Obstacle       string                 `protobuf:"bytes,14,opt,name=obstacle,proto3" json:"obstacle,omitempty"`                                 // why an automatic pass cannot finish at present (source)
+	RepairedBytes  uint64                 `protobuf:"varint,15,opt,name=repaired_bytes,json=repairedBytes,proto3" json:"repaired_bytes,omitempty"` // by the last repair since the daemon's start (source)
+	RepairBranch   string                 `protobuf:"bytes,16,opt,name=repair_branch,json=repairBranch,proto3" json:"repair_branch,omitempty"`     // has what these bytes were before
+	Trust          *Trust                 `protobuf:"bytes,17,opt,name=trust,proto3" json:"trust,omitempty"`
+	SuspectedDisks []string               `protobuf:"bytes,18,rep,name=suspected_disks,json=suspectedDisks,proto3" json:"suspected_disks,omitempty"` // the names of the disks that suspicion is about
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -687,7 +687,7 @@ type Proof struct {
 	Hint              string                 `protobuf:"bytes,7,opt,name=hint,proto3" json:"hint,omitempty"`
 	ProductionDamaged bool                   `protobuf:"varint,8,opt,name=production_damaged,json=productionDamaged,proto3" json:"production_damaged,omitempty"` // production differs from its own stored history
 	// The comparison that the blocks count: "differences" (the search for what the host lacks), and then
-	// the proof's "production" and "host". Empty if none runs, and in version 0.4.0 or older.
+	// the proof's "production" and "host". Empty if none runs.
 	Step          string `protobuf:"bytes,9,opt,name=step,proto3" json:"step,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -89,9 +88,7 @@ func (b *settingsRestore) run(c *cobra.Command, _ []string) error {
 	ctx, cancel := within(c.Context(), b.timeout)
 	defer cancel()
 	site, err := sitesettings.ReadSite(ctx, client)
-	if errors.Is(err, redoubt.ErrVersion) {
-		site = sitesettings.ReadOlderSite(ctx, client)
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	steps, manual := v.Restore(ctx, site, b.id, b.shorten)

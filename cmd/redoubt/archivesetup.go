@@ -59,6 +59,8 @@ Run the command again with the same URL to replace the credentials. Options that
 	return c
 }
 
+// ignoredByNode is the error for a node that has not confirmed an option. Such a node is older than
+// 0.6.0, and may be running still because its upgrade was refused.
 func ignoredByNode(what string) error {
 	return &redoubt.Error{Op: "complete the command", Err: fmt.Errorf("the node has an older version, which ignores %s: %w", what, redoubt.ErrState), Hint: "upgrade all nodes, and repeat the command"}
 }

@@ -42,8 +42,6 @@ func (a *app) hostDisks(ctx context.Context, host string) (*adminv1.HostDisks, e
 		return nil, &redoubt.Error{Op: "manage the disks of", Object: host, Err: redoubt.NewRemoteError(why, is), Hint: hint}
 	}
 	switch {
-	case h.State == states.InventoryOutdated:
-		return fail(redoubt.ErrVersion, h.Problem, h.Hint)
 	case h.State != states.InventoryListed:
 		return fail(redoubt.ErrUnavailable, h.Problem, h.Hint)
 	case !h.ProtectAllowed:

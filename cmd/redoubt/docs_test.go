@@ -23,13 +23,6 @@ const (
 	manualIndex    = "docs/README.md"
 )
 
-// releasedPages are named by hints and packaged files of the released version. Each must remain,
-// at least as a pointer to the page that replaced it.
-var releasedPages = []string{
-	"docs/CERTIFICATES.md", "docs/CONFIG.md", "docs/CONSOLE.md", "docs/HOOKS.md", "docs/HYPERVISORS.md",
-	"docs/PACKAGES.md", "docs/PLANS.md", "docs/POLICIES.md", "docs/RESTART.md",
-}
-
 // A tree holds the contents of the repository's files, by their path from its root.
 type tree map[string]string
 
@@ -41,7 +34,6 @@ var docChecks = map[string]docCheck{
 	"commands":         badCommandsInPages,
 	"commands in code": badCommandsInCode,
 	"paths in code":    missingPathsInCode,
-	"released pages":   missingReleasedPages,
 	"index":            pagesMissingFromIndex,
 	"releases":         wrongTableOfReleases,
 }
@@ -67,9 +59,6 @@ func TestManualChecksFindPlantedErrors(t *testing.T) {
 			block("t1# sudo redoubt --json status GROUP | jq . # a comment\n   redoubt is only output here") +
 			block("redoubt link set wan 'mon 2MiB, 1MiB' \\\n     --timeout DURATION > file"),
 		"cmd/a.go": `package a; const hint = "run redoubt group unprotect %s --alone to stop, or see docs/guides/a.md#the---at-flag."`,
-	}
-	for _, name := range releasedPages {
-		correct[name] = ""
 	}
 	for name, check := range docChecks {
 		if problems := check(correct); len(problems) > 0 {
@@ -102,10 +91,6 @@ func TestManualChecksFindPlantedErrors(t *testing.T) {
 		if got := docChecks[c.check](planted); len(got) != 1 || !strings.Contains(got[0], c.want) {
 			t.Errorf("%s, with %q: got %q, want one problem with %q", c.check, c.planted, got, c.want)
 		}
-	}
-	delete(correct, releasedPages[0])
-	if got := missingReleasedPages(correct); len(got) != 1 {
-		t.Errorf("without %s: got %q, want one problem", releasedPages[0], got)
 	}
 }
 
@@ -263,15 +248,6 @@ func missingPathsInCode(files tree) (problems []string) {
 	return problems
 }
 
-func missingReleasedPages(files tree) (problems []string) {
-	for _, name := range releasedPages {
-		if err := files.resolve(name, ""); err != nil {
-			problems = append(problems, fmt.Sprintf("%v, but the released version refers to it", err))
-		}
-	}
-	return problems
-}
-
 func wrongTableOfReleases(files tree) []string {
 	const list, guide = "scripts/releases.txt", "docs/guides/upgrade.md"
 	release := regexp.MustCompile(`(?m)^\d+\.\d+\.\d+ +[0-9a-f]+\b`)
@@ -282,9 +258,9 @@ func wrongTableOfReleases(files tree) []string {
 	return nil
 }
 
-// pagesMissingFromIndex exempts the pointers, and the format pages, which have an index of their own.
+// pagesMissingFromIndex exempts the format pages, which have an index of their own.
 func pagesMissingFromIndex(files tree) (problems []string) {
-	listed := append([]string{manualIndex}, releasedPages...)
+	listed := []string{manualIndex}
 	for _, index := range []string{manualIndex, "docs/internals/formats.md"} {
 		for _, link := range parsePage(files[index]).links {
 			if name, _ := linkTarget(index, link); index == manualIndex || path.Dir(name) == "docs/internals/formats" {

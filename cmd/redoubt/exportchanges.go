@@ -53,7 +53,7 @@ func (a *app) branchDisk(ctx context.Context, group, branch, disk string) (redou
 		return 0, &redoubt.Error{Op: "find branch", Object: group + "/" + branch, Err: redoubt.ErrNotFound, Hint: "run redoubt branch list " + group + " to see the branches"}
 	}
 	names := list.Branches[i].HostDisks
-	if len(names) == 0 { // Nodes and older hosts do not record them.
+	if len(names) == 0 { // Nodes do not record them, nor did earlier versions.
 		_, g, err := a.findGroup(ctx, group)
 		if err != nil {
 			return 0, err

@@ -149,9 +149,7 @@ func (a *app) findVersions(ctx context.Context, r *adminv1.ListFileVersionsReque
 		return nil, err
 	}
 	a.noteNoLeader(found.NoLeader)
-	if a.warn(found.Warnings); !found.ByContent {
-		a.warn([]string{"the node runs an older version, which compares only sizes and times, so a listed point may have the next version's content, or a directory that is partly deleted"})
-	}
+	a.warn(found.Warnings)
 	return found, nil
 }
 

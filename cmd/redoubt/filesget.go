@@ -251,9 +251,7 @@ func (g *fileCopy) copyTree(ctx context.Context, suffix string, sink admin.TreeS
 	ctx, w := g.waitFor(ctx, "the files of "+fileName([]byte(g.path)), g.group)
 	p := &treeProgress{TreeSink: sink, wait: w}
 	err := g.client.CopyTree(ctx, g.request(suffix), g.timeout, p)
-	if w.end(); p.oldNode && g.tar {
-		g.warn([]string{"only their owners can access the files in the archive, because the node runs an older version, which does not read ACLs"})
-	}
+	w.end()
 	g.size += p.size
 	return err
 }
@@ -263,12 +261,6 @@ type treeProgress struct {
 	admin.TreeSink
 	wait                *wait
 	entries, size, data uint64
-	oldNode             bool
-}
-
-func (p *treeProgress) Begin(h *adminv1.TreeHeader) error {
-	p.oldNode = !h.HasAttributes
-	return p.TreeSink.Begin(h)
 }
 
 func (p *treeProgress) Entry(e *adminv1.TreeEntry) error {

@@ -61,7 +61,7 @@ Times can also be local or relative: yesterday, -1h, "2026-12-26 06:40".`,
 		}
 		root.AddCommand(g.commands...)
 	}
-	for _, c := range debugCommands(a) { // version 0.3.0 had them at the top level
+	for _, c := range debugCommands(a) { // docs/reference/cli.md promises these former spellings.
 		c.Hidden = true
 		root.AddCommand(c)
 	}

@@ -71,7 +71,7 @@ change needs the agreement of two approvers. The command prints the settings tha
 // undoNote says whether a deletion that the operator is about to confirm can be undone.
 func (a *app) undoNote(c *cobra.Command) string {
 	if waitsForDelay[commandName(c)] {
-		// A host or an older node answers with an error, and deletes at once.
+		// A host answers with an error, and deletes at once.
 		s, _ := ask(c.Context(), a, (*admin.Client).GetSafeguards, &adminv1.GetSafeguardsRequest{})
 		if d := s.GetDelay().AsDuration(); d > 0 {
 			return "Recovery points and branches are deleted only after " + timeline.FormatSpan(d) + "; until then you can undo this."

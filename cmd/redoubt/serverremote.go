@@ -24,7 +24,7 @@ func (a *app) protectServerRemotely(c *cobra.Command, host string, o protect.Opt
 		return err
 	}
 	send := func(dryRun, accept bool) (*adminv1.ProtectMachineResponse, error) {
-		return ask(c.Context(), a, checkedProtect, &adminv1.ProtectMachineRequest{
+		return ask(c.Context(), a, (*admin.Client).ProtectMachine, &adminv1.ProtectMachineRequest{
 			Host: host, Server: true, Group: o.Group, Exclude: o.Exclude, Labels: o.Labels, Interval: o.Interval, NoFix: o.NoFix, DryRun: dryRun, Accept: accept})
 	}
 	m, err := a.orderServer(c.Context(), "protect server", host, states.MachineProtected, o.DryRun, yes, send)

@@ -10,10 +10,8 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/disk/trust"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
-	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/plan"
 )
 
@@ -26,9 +24,6 @@ func TestStoredTextsAreRecognised(t *testing.T) {
 	waits, _ := requests.Rules{}.Describe(&requests.Request{ID: "r1", By: "alice", Summary: "delete g"}, time.Time{})
 	for what, ok := range map[string]bool{
 		"a warning of damage":          trust.Status{}.Or(damage) == damaged && damaged.String() == damage,
-		"a node without its key":       secret.ErrNoKey.Error() == "the encryption key is missing: unavailable",
-		"a half-merged disk":           vm.HalfMerged == "a disk may be half merged",
-		"a stale overlay":              vm.StaleOverlay == "Do not start it before, and merge no overlay: that would overwrite what the other site wrote",
 		"the warnings of a plan step":  slices.Equal(warnings, []string{"a warning"}),
 		"a CA whose key is on a node":  pki.OfSite(&x509.Certificate{Subject: pkix.Name{OrganizationalUnit: []string{"secondary site"}}}),
 		"a held request (for held.ts)": strings.HasPrefix(waits, "request r1 of alice to delete g waits "),

@@ -17,7 +17,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
-	"github.com/redoubt-dr/redoubt/internal/vm/move"
 )
 
 // listInventory lists the VMs of one host, or of all hosts.
@@ -69,14 +68,6 @@ func refuseWithHost(c *cobra.Command, flags ...string) error {
 	return nil
 }
 
-// checkedProtect makes the check that an older node does not make.
-func checkedProtect(daemon *admin.Client, ctx context.Context, q *adminv1.ProtectMachineRequest) (*adminv1.ProtectMachineResponse, error) {
-	if err := move.CheckRemoteRequest(ctx, daemon, q); err != nil {
-		return nil, err
-	}
-	return daemon.ProtectMachine(ctx, q)
-}
-
 // moveRemotely has the daemon of a host protect or release one of its VMs, as the command's name says.
 func (a *app) moveRemotely(c *cobra.Command, host, name string, f moveFlags, noWait bool) error {
 	err := refuseWithHost(c, "to", "volume-group", "limit", "set", "format", "accept-disks", "delete-originals", "forget-originals")
@@ -88,7 +79,7 @@ func (a *app) moveRemotely(c *cobra.Command, host, name string, f moveFlags, noW
 	if releases {
 		r, err = ask(ctx, a, (*admin.Client).ReleaseMachine, &adminv1.ReleaseMachineRequest{Host: host, Name: name, DryRun: f.DryRun, Cancel: f.cancel})
 	} else {
-		r, err = ask(ctx, a, checkedProtect, &adminv1.ProtectMachineRequest{
+		r, err = ask(ctx, a, (*admin.Client).ProtectMachine, &adminv1.ProtectMachineRequest{
 			Host: host, Name: name, Group: f.Group, Exclude: f.Exclude, Labels: f.Labels, DryRun: f.DryRun, Cancel: f.cancel, Capture: f.Capture, Interval: f.Interval})
 	}
 	if err != nil {

@@ -87,7 +87,7 @@ func (l *launch) wait(ctx context.Context, x *adminv1.Export) error {
 
 // followProduction is follow behind a job, whose answer has no export.
 func (l *launch) followProduction(ctx context.Context, group string) *adminv1.Placement {
-	r, _ := ask(ctx, l.app, (*admin.Client).GetPlacement, &adminv1.GetPlacementRequest{Group: group}) // an older node starts none
+	r, _ := ask(ctx, l.app, (*admin.Client).GetPlacement, &adminv1.GetPlacementRequest{Group: group}) // Without an answer, there is no VM to follow.
 	l.follow(ctx, &adminv1.Export{Group: group, Placement: r.GetPlacement()})
 	return l.placement
 }

@@ -28,7 +28,7 @@ func (t *targetRole) serveMembership() {
 }
 
 // belongs returns nil if the host's secondary site confirms that a node is its member. The host
-// normally asks through one of its groups, which older nodes understand too. A host that has just
+// normally asks through one of its groups, which asks all nodes at once. A host that has just
 // joined has no group that the site knows, and asks directly.
 func (s *sourceRole) belongs(node string) error {
 	err := s.host.Belongs(context.Background(), node)

@@ -126,7 +126,7 @@ func (f *Follower) keep(e policy.Edition) {
 const (
 	interval     = 2 * time.Second
 	whileAway    = 10 * time.Second // at most
-	whileRefused = 10 * time.Minute // at most: it is of an older version, and logs each attempt
+	whileRefused = 10 * time.Minute // at most: the site logs each attempt
 )
 
 // Run follows the site until ctx is done. That the site is away is for shipping to say.

@@ -61,7 +61,7 @@ func (s *Store) explain(d *documents, g *catalog.Group) policy.Explanation {
 		case fixed:
 			x.InForce, x.State, x.Note = has, policy.Deviation, fixedRedundancy
 		case !heard && policy.HostKey(x.Key):
-			x.Note = "the host has not reported this group's settings; the host is unreachable or needs an upgrade"
+			x.Note = "the host has not reported this group's settings; the host may be unreachable"
 		}
 	}
 	if r := s.retention(d, g); r.concerned() {

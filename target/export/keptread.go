@@ -206,7 +206,7 @@ func (kc *keptCopies) askNode(ctx context.Context, n redoubt.NodeID, r *keptRequ
 	return bytes, nil
 }
 
-// keepsCopy reports whether a node is known to keep a usable copy of a group after a move. Version 0.5.0 does not.
+// keepsCopy reports whether a node is known to keep a usable copy of a group after a move.
 func (nd *node) keepsCopy(ctx context.Context, n redoubt.NodeID, id redoubt.GroupID) bool {
 	ctx, cancel := context.WithTimeout(ctx, keptTimeout)
 	defer cancel()

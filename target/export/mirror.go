@@ -106,7 +106,7 @@ func (m *mirror) resume(ctx context.Context, g catalog.Group, s Serving) error {
 		return nil
 	}
 	m.named = m.log
-	return m.in.older(m.flushed.get(), "node "+string(s.Standby), redoubt.Position{Epoch: m.in.Epoch, LSN: m.log.head}, ship.Fingerprint{}, "")
+	return m.in.older(m.flushed.get(), "node "+string(s.Standby), redoubt.Position{Epoch: m.in.Epoch, LSN: m.log.head}, ship.Fingerprint{})
 }
 
 // awaitLease returns nil as soon as this node may reply to a client.

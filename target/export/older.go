@@ -18,7 +18,7 @@ import (
 var errOlder = fmt.Errorf("the directory of the production disks was restored from an older copy: %w", redoubt.ErrState)
 
 // reopenedKey is where production's journal has the LSN at which it was opened again, until the
-// old primary has answered. It is needed only for an old primary that reports no fingerprints.
+// old primary has answered.
 const reopenedKey = "reopened"
 
 // reopenPatience is how long production that is opened again waits for the old primary.
@@ -26,7 +26,7 @@ const reopenPatience = time.Second
 
 // older returns errOlder if who has a write that the journal does not have at or below end.
 // has is the position of who, and last the fingerprint of its last record.
-func (in *Instance) older(end redoubt.LSN, who string, has redoubt.Position, last ship.Fingerprint, hint string) error {
+func (in *Instance) older(end redoubt.LSN, who string, has redoubt.Position, last ship.Fingerprint) error {
 	var why string
 	switch {
 	case has.Epoch != in.Epoch:
@@ -38,7 +38,7 @@ func (in *Instance) older(end redoubt.LSN, who string, has redoubt.Position, las
 	default:
 		return nil
 	}
-	return &redoubt.Error{Op: "reopen the production disks of group", Object: string(in.Group), Hint: hint, Err: fmt.Errorf("the journal in %s %s: %w", in.dir, why, errOlder)}
+	return &redoubt.Error{Op: "reopen the production disks of group", Object: string(in.Group), Err: fmt.Errorf("the journal in %s %s: %w", in.dir, why, errOlder)}
 }
 
 // vet refuses production whose journal is open, before anything is served, if it would show
@@ -53,7 +53,7 @@ func (op *opener) vet(ctx context.Context, in *Instance, again bool) error {
 	if again {
 		last, _ = op.o.Store.History().LastFingerprint(ctx, &g, g.Committed) // if it is unknown, the stream checks it later
 	}
-	if err := in.older(head, "the secondary site's storage", g.Committed, last, ""); err != nil || !again {
+	if err := in.older(head, "the secondary site's storage", g.Committed, last); err != nil || !again {
 		return err
 	}
 	if at, ok, err := in.reopenedAt(); err != nil || ok && at < head {
@@ -64,7 +64,7 @@ func (op *opener) vet(ctx context.Context, in *Instance, again bool) error {
 		defer cancel()
 		p := &production{Instance: in, node: op.node, lineage: g.Lineage}
 		w, _ := p.askSource(ctx, g.SourceAddr) // production does not depend on an answer
-		if err := in.older(head, "the host", w.Committed, ship.Fingerprint{}, ""); err != nil {
+		if err := in.older(head, "the host", w.Committed, ship.Fingerprint{}); err != nil {
 			return err
 		}
 	}
@@ -94,41 +94,34 @@ func (p *production) inherited(ctx context.Context, lsn redoubt.LSN) ship.Finger
 	return f
 }
 
-// dialFollower connects to the old primary for the stream. One of an older version cannot have its
-// disks compared on request, so it is refused if it has writes that production has lost.
+// dialFollower connects to the old primary for the stream, whose sender checks its fingerprint.
 func (r *reverse) dialFollower(ctx context.Context, addr string) (net.Conn, error) {
-	p := r.p
-	at, ok, err := p.reopenedAt()
-	if err == nil && ok && r.cursor.Acked() <= at { // else an earlier version has shipped meanwhile
-		err = p.vetFollower(ctx, addr, at)
-	}
-	if err == nil && ok {
-		err = p.journal.PutState(reopenedKey, nil)
-	}
-	if err != nil {
+	if err := r.p.confirmReopening(ctx, addr); err != nil {
 		return nil, err
 	}
-	return p.dialSource(ctx, addr)
+	return r.p.dialSource(ctx, addr)
 }
 
-func (p *production) vetFollower(ctx context.Context, addr string, reopened redoubt.LSN) error {
-	w, err := p.askSource(ctx, addr)
-	if err != nil || w.Fingerprints { // the sender checks the fingerprint
+// confirmReopening deletes reopenedKey once the old primary has answered.
+func (p *production) confirmReopening(ctx context.Context, addr string) error {
+	if _, ok, err := p.reopenedAt(); err != nil || !ok {
 		return err
 	}
-	return p.older(reopened, "the host", w.Committed, w.Last, "the host and the production disks each have writes that the other lacks, so reverse replication is stopped. "+
-		"Upgrade redoubtd on the host. Alternatively, stop redoubtd on the host, copy its disks if you need them, remove the group's directory and start redoubtd; the host's differing blocks are then overwritten")
+	w, err := p.askSource(ctx, addr)
+	if err != nil {
+		return err
+	}
+	if !w.Fenced && !w.Fingerprints {
+		return fmt.Errorf("the host does not identify its last write: %w", redoubt.ErrState)
+	}
+	return p.journal.PutState(reopenedKey, nil)
 }
 
-// parted returns why the history or the old primary cannot follow production, if one of them has
-// writes that production does not.
+// parted returns why the history cannot follow production, if it has writes that production does not.
 func (p *production) parted() error {
 	if err := p.storeStatus().LastError; errors.Is(err, ship.ErrDiverged) {
 		return &redoubt.Error{Op: "store the writes to the production disks of group", Object: string(p.Group), Err: fmt.Errorf("the secondary site has stored different writes at the same positions: %w", errOlder),
 			Hint: "no new recovery points are created. If you need the latest writes, copy the production disks first. In any case, stop redoubtd on the node that serves them, and on another node run: redoubt failover unplanned " + string(p.Group)}
-	}
-	if s := p.reverseStatus(); s != nil && !s.Connected && errors.Is(s.LastError, errOlder) {
-		return s.LastError
 	}
 	return nil
 }

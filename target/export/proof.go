@@ -196,13 +196,11 @@ func (r *reverse) compareWithOldPrimary(progress func(done, all uint64)) (equal 
 		return false, err
 	}
 	if len(differing) == 0 {
-		_ = c.Report(found.Record) // it only hurries the old primary's own pass, and a released one refuses it
+		_ = c.Report(found.Record) // it only hurries the old primary's own pass
 		return true, nil
 	}
 	branch, err := c.Save(differing)
-	if errors.Is(err, redoubt.ErrVersion) {
-		r.p.log.Warn("the host runs an older redoubtd, which cannot save the blocks that reverse replication overwrites")
-	} else if err != nil {
+	if err != nil {
 		return false, err
 	}
 	r.p.log.Warn("the host's disks differ from the production disks; sending the blocks that differ", "position", found.At.String(), "blocks", found.Differing, "branch", branch)

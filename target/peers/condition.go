@@ -9,13 +9,12 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 )
 
-// condition is what a node answers to a ping. No body at all, which is what
-// earlier versions answer, says that nothing is wrong.
+// condition is what a node answers to a ping.
 type condition struct {
 	Failed string  `json:"failed,omitempty"` // why its shard log takes nothing until it is opened again
 	NoKey  bool    `json:"no_key,omitempty"` // the cause of Failed is a missing key
-	Room   *Room   `json:"room,omitempty"`   // not said by nodes of earlier versions
-	Faults *Faults `json:"faults,omitempty"` // nor are these
+	Room   *Room   `json:"room,omitempty"`
+	Faults *Faults `json:"faults,omitempty"`
 }
 
 // maxReason bounds what is kept of a reason, in bytes.
@@ -31,9 +30,6 @@ func (p *Peers) condition() condition {
 }
 
 func readCondition(b []byte) (c condition, err error) {
-	if len(b) == 0 {
-		return c, nil
-	}
 	_, err = Decode(b, &c)
 	return c, err
 }

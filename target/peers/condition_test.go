@@ -47,15 +47,11 @@ func TestFailedNode(t *testing.T) {
 	}
 }
 
-// A condition is read back, an earlier version says nothing, and bytes that are
-// none are an error, not health.
+// A condition is read back, and bytes that are none are an error, not health.
 func TestCondition(t *testing.T) {
 	c, err := readCondition(Encode(condition{Failed: "EIO"}))
 	if err != nil || c.Failed != "EIO" {
 		t.Errorf("%+v, %v", c, err)
-	}
-	if c, err = readCondition(nil); err != nil || c.Failed != "" {
-		t.Errorf("no body: %+v, %v", c, err)
 	}
 	if _, err = readCondition([]byte("nonsense")); !errors.Is(err, redoubt.ErrCorrupt) {
 		t.Errorf("nonsense: %v", err)

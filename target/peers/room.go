@@ -14,8 +14,7 @@ type Room struct {
 	Memory uint64 `json:"memory,omitempty"` // bytes that the daemon may use; 0 if unknown
 }
 
-// Room returns what the node last said of its room; false if it has not said, as
-// nodes of earlier versions do not.
+// Room returns what the node last said of its room; false if it has not said.
 func (p *Peers) Room(n redoubt.NodeID) (Room, bool) {
 	if n == p.o.Self {
 		r := p.o.Room()

@@ -19,7 +19,7 @@ import (
 // The catalog records only which shards are whole. What is left of the others is known to their
 // nodes, which are asked for it.
 
-// methodGaps asks a node which ranges of a shard it cannot read. Earlier versions lack it.
+// methodGaps asks a node which ranges of a shard it cannot read.
 const methodGaps = "target.gaps" // gapsRequest -> gapsAnswer
 
 type gapsRequest struct {
@@ -164,12 +164,6 @@ func (s *Site) gapsOf(ctx context.Context, node redoubt.NodeID, r gapsRequest) (
 	b, err := s.o.Peers.Read(ctx, node, methodGaps, peers.Encode(r))
 	if err == nil {
 		_, err = peers.Decode(b, &a)
-	}
-	if errors.Is(err, redoubt.ErrNotFound) { // An earlier version has a shard either whole or not at all.
-		_, err = s.o.Peers.Read(ctx, node, methodRead, peers.Encode(readRequest{ID: r.ID, Off: r.N - 1, N: 1}))
-		if errors.Is(err, redoubt.ErrNotFound) || errors.Is(err, redoubt.ErrCorrupt) {
-			return []redoubt.Extent{{Len: uint64(r.N)}}, nil
-		}
 	}
 	return a.Gaps, err
 }

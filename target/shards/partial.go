@@ -28,7 +28,6 @@ import (
 // was stored by the owner, moved or rebuilt. Parity has no such chain: a computed range must
 // be verified as part of a whole block or write.
 
-// Earlier versions lack these methods.
 const (
 	methodSum  = "target.sum"  // readRequest -> sumAnswer
 	methodPart = "target.part" // partRequest -> verified bytes of a shard

@@ -2,7 +2,6 @@ package shards
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
@@ -12,7 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/target/segment"
 )
 
-// methodSalvage reads the good parts of a shard. Earlier versions lack it, and keep no damaged shards.
+// methodSalvage reads the good parts of a shard.
 const methodSalvage = "target.salvage" // salvageRequest -> gapsAnswer, bytes of the shard
 
 type salvageRequest struct {
@@ -112,10 +111,6 @@ func (s *Site) salvage(ctx context.Context, sr index.Series, sg *catalog.Segment
 		}
 	}
 	b, err := call(ctx, sg.Nodes[i], methodSalvage, peers.Encode(request))
-	if errors.Is(err, redoubt.ErrNotFound) { // The node may be too old for the method.
-		b, err = s.ReadShard(ctx, sr, sg, i, r.Off, r.N)
-		return b, nil, err
-	}
 	var a gapsAnswer
 	if err == nil {
 		b, err = peers.Decode(b, &a)

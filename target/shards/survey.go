@@ -17,7 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt/target/segment"
 )
 
-// methodHave asks a node which shards it can serve. Earlier versions lack it.
+// methodHave asks a node which shards it can serve.
 const methodHave = "target.have" // haveRequest -> one byte for each shard, 1 if the node has it
 
 const (

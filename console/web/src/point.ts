@@ -14,12 +14,7 @@ export function timeOf(at: string): number | undefined {
 export function pointSpec(at: string): PointSpec {
   if (at === "latest" || at === "latest-crash") return create(PointSpecSchema);
   if (at === "latest-app") return create(PointSpecSchema, { at: { case: "latestApp", value: true } });
-  // An older node ignores latestClean, and would open the latest point. It refuses this bookmark.
-  if (at === "latest-clean")
-    return create(PointSpecSchema, {
-      latestClean: true,
-      at: { case: "bookmark", value: "latest-clean (unknown to older nodes)" },
-    });
+  if (at === "latest-clean") return create(PointSpecSchema, { latestClean: true });
   if (/^bookmark:./.test(at)) return create(PointSpecSchema, { at: { case: "bookmark", value: at.slice(9) } });
   const [, epoch, lsn] = /^([1-9]\d*):([1-9]\d*)$/.exec(at) ?? [];
   if (epoch && lsn)

@@ -137,7 +137,7 @@ func (p *planner) lockSettings() {
 	s := p.add(settingLocks, fmt.Sprintf("max %s, grace %s, interval %s", to.Max, to.Grace, to.Interval), p.site.locksText(), to,
 		call(p.site.client.SetLockSettings, &adminv1.SetLockSettingsRequest{Max: fmt.Sprint(to.Max), Grace: fmt.Sprint(to.Grace), Interval: fmt.Sprint(to.Interval)}))
 	if s.Action != None && p.site.canCheck() { // This is the only call that an operator may not make.
-		s.Err = admin.Authorise(*p.site.caller, adminv1connect.AdminServiceSetLockSettingsProcedure, false)
+		s.Err = admin.Authorise(p.site.caller, adminv1connect.AdminServiceSetLockSettingsProcedure, false)
 	}
 }
 

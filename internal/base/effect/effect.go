@@ -4,8 +4,8 @@
 // Note. The admin RPC carries the result from the daemon's record to the caller's, so a command
 // that makes several calls, or a call that is forwarded, needs no code of its own.
 //
-// An operation that notes nothing counts as a change. So a path that nobody has thought of, or a
-// daemon of an older version, never reports that nothing has changed when something has.
+// An operation that notes nothing counts as a change. So a path that nobody has thought of never
+// reports that nothing has changed when something has.
 package effect
 
 import (

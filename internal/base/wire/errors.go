@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/redoubt-dr/redoubt"
@@ -21,17 +20,8 @@ const maxErrorText = 4 << 10
 
 // conditions are those that have a code in an error body.
 var conditions = append(slices.DeleteFunc(redoubt.Conditions(), func(c redoubt.Condition) bool { return c.Wire == 0 }),
-	redoubt.Condition{Err: secret.ErrNoKey, Wire: codeNoKey},
+	redoubt.Condition{Err: secret.ErrNoKey, Wire: 16},
 	redoubt.Condition{Err: syscall.EMFILE, Wire: 17}, redoubt.Condition{Err: syscall.ENFILE, Wire: 18}, redoubt.Condition{Err: syscall.ENOMEM, Wire: 19})
-
-const codeNoKey = 16
-
-// upgrade adds the code that version 0.3.0 does not send. It reports a missing key only in its text.
-func (e *errorBody) upgrade() {
-	if strings.Contains(e.Text, "the encryption key is missing: unavailable") {
-		e.Codes = append(e.Codes, codeNoKey)
-	}
-}
 
 // EncodeError makes a frame's body of err: its text, its hint and the numbers of
 // its conditions.
@@ -58,7 +48,6 @@ func DecodeError(op, object string, body []byte) error {
 	if err := json.Unmarshal(body, &e); err != nil || e.Text == "" {
 		return &redoubt.Error{Op: op, Object: object, Err: redoubt.NewRemoteError("the peer sent an error message that cannot be decoded", redoubt.ErrCorrupt)}
 	}
-	e.upgrade()
 	var is []error
 	for _, c := range conditions {
 		if slices.Contains(e.Codes, c.Wire) {

@@ -103,7 +103,6 @@ func TestPreface(t *testing.T) {
 func TestMissingKeyTravels(t *testing.T) {
 	for body, want := range map[string]bool{
 		string(wire.EncodeError(redoubt.NewRemoteError("in other words", secret.ErrNoKey))): true,
-		`{"text":"get key 01: the encryption key is missing: unavailable","codes":[13]}`:    true, // from version 0.3.0
 		string(wire.EncodeError(redoubt.ErrUnavailable)):                                    false,
 	} {
 		if err := wire.DecodeError("ask", "n1", []byte(body)); errors.Is(err, secret.ErrNoKey) != want || !errors.Is(err, redoubt.ErrUnavailable) {

@@ -73,7 +73,7 @@ func (r *Registry) RunSync(ctx context.Context) {
 				r.at.Logger.Warn("the secondary site refused to store the settings of this host's groups, so they cannot be restored on a replacement host", "err", err)
 			}
 			warned = true
-		case errors.Is(err, redoubt.ErrDenied), errors.Is(err, pki.ErrNoProtocol), errors.Is(err, redoubt.ErrNotFound): // the site runs an older version
+		case errors.Is(err, redoubt.ErrDenied), errors.Is(err, pki.ErrNoProtocol):
 			retry = min(4*retry, syncWhileIdle)
 			next = retry
 		case err != nil || again:

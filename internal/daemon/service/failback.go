@@ -37,7 +37,7 @@ func (s *failovers) ReverseReplicate(ctx context.Context, r *adminv1.ReverseRepl
 
 // Failback moves the writer back to the old primary.
 func (s *failovers) Failback(ctx context.Context, r *adminv1.FailbackRequest) (*adminv1.FailbackResponse, error) {
-	warnings, _, err := s.checkFirst(ctx, &adminv1.CheckFailoverRequest{Group: r.GetGroup(), Kind: catalog.JobFailback.String(), NoMachine: r.GetNoMachine(), Unproven: r.GetUnproven(), Force: r.GetForce()})
+	warnings, err := s.checkFirst(ctx, &adminv1.CheckFailoverRequest{Group: r.GetGroup(), Kind: catalog.JobFailback.String(), NoMachine: r.GetNoMachine(), Unproven: r.GetUnproven(), Force: r.GetForce()})
 	if err != nil {
 		return nil, err
 	}
@@ -71,8 +71,7 @@ func (s *failovers) Failback(ctx context.Context, r *adminv1.FailbackRequest) (*
 		PausedMs: uint64(f.Paused.Milliseconds()), OutageMs: uint64(s.target.Dispatcher.Outage(j).Milliseconds()), Writer: f.Writer}, nil
 }
 
-// readAtHost has the host read from each of the group's disks, and returns them. An older host only
-// lists them.
+// readAtHost has the host read from each of the group's disks, and returns them.
 func (s *failovers) readAtHost(ctx context.Context, id redoubt.GroupID) ([]*adminv1.Disk, error) {
 	r, err := callHost(ctx, s.peers, sourcePatience, client.ListExports, &adminv1.ListExportsRequest{Group: string(id), ReadDisks: true})
 	if err != nil {
@@ -160,7 +159,7 @@ func describeUsers(d *adminv1.Disk, node string) string {
 // inUseWarning says who uses a disk at a node, what a move does to them, and what to do instead.
 func inUseWarning(d *adminv1.Disk, node string) string {
 	lost := ", and data that they have not yet written to the disk is lost"
-	if len(d.GetMounts()) > 0 && d.GetFlushes() {
+	if len(d.GetMounts()) > 0 {
 		lost = " after flushing the file systems, so running applications fail"
 	}
 	text := describeUsers(d, node) + ": a failover or failback disconnects these clients" + lost + "; first stop the applications and unmount the disk"

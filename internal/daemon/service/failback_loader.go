@@ -30,7 +30,7 @@ func (t *Target) firmwareOf(id redoubt.GroupID) *server.Hardware {
 		return nil
 	}
 	h := d.Hardware
-	if record, _ := t.Guests.VM(id); record != nil && record.Hardware != nil && !d.Restored { // An older server does not report it.
+	if record, _ := t.Guests.VM(id); record != nil && record.Hardware != nil && !d.Restored { // A description that an earlier version stored may lack it.
 		h.SecureBoot = h.SecureBoot || record.Hardware.SecureBoot
 	}
 	return &h

@@ -200,7 +200,7 @@ func (p *preflight) checkVCenter(ctx context.Context, record *guests.Record) {
 // checkCreation looks for a place for a new VM, and names what that VM will lack.
 func (p *preflight) checkCreation(ctx context.Context, c guests.Client, h vcenter.Hardware) {
 	switch err := c.CheckCreate(ctx, h, creationKey(p.g.UUID, p.vms.state(p.g).Failover)); {
-	case errors.Is(err, redoubt.ErrUnavailable), errors.Is(err, vcenter.ErrInvalid): // An older redoubt-vcenter lacks this check.
+	case errors.Is(err, redoubt.ErrUnavailable):
 		p.warn("vcenter", "it is not known whether the VM can be created: "+errtext.Describe(err), redoubt.Hint(err))
 	case err != nil:
 		p.fail("vcenter", err)

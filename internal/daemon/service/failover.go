@@ -31,7 +31,7 @@ type failovers struct {
 
 // PlannedFailover begins a planned failover to the node that is asked.
 func (s *failovers) PlannedFailover(ctx context.Context, r *adminv1.PlannedFailoverRequest) (*adminv1.PlannedFailoverResponse, error) {
-	warnings, unflushed, err := s.checkFirst(ctx, &adminv1.CheckFailoverRequest{Group: r.GetGroup(), Kind: catalog.JobPlanned.String(), NoMachine: r.GetNoMachine()})
+	warnings, err := s.checkFirst(ctx, &adminv1.CheckFailoverRequest{Group: r.GetGroup(), Kind: catalog.JobPlanned.String(), NoMachine: r.GetNoMachine()})
 	if err != nil {
 		return nil, err
 	}
@@ -41,9 +41,6 @@ func (s *failovers) PlannedFailover(ctx context.Context, r *adminv1.PlannedFailo
 	j, err := s.target.Exports.Planned(asked(ctx), redoubt.GroupID(r.GetGroup()), r.GetNode() != "", time.Duration(r.GetLimitMs())*time.Millisecond, r.GetHydrate())
 	if err != nil {
 		return nil, err
-	}
-	if err := target.RecordUnflushed(ctx, s.target.Node, j, unflushed); err != nil { // The job has begun, and warnings names them too.
-		s.node.Logger.Warn("cannot record the clients that the planned failover does not flush", "group", r.GetGroup(), "err", err)
 	}
 	return &adminv1.PlannedFailoverResponse{Job: jobInfo(j), Warnings: warnings}, nil
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 
-// branchPrefix marks a branch in the place of a point. An older node refuses it, whereas it would ignore a new field.
+// branchPrefix marks a branch in the place of a point.
 const branchPrefix = "branch:"
 
 // branchDisks reads a branch through a test failover, which ends when it is closed.

@@ -127,7 +127,7 @@ func (s *assessor) withLostHost(h *adminv1.Health, g *adminv1.Group) *adminv1.He
 		return h
 	}
 	contact := s.lastContact(g)
-	// A host of version 0.3.0 sends no reports, so it is in contact only while it replicates.
+	// Without a report, only a group that should be replicating shows that its host is missing.
 	expected := !s.lastReport(g).IsZero() || g.Link != nil && g.State == states.Protected
 	if _, started := s.downtime(g.Id); time.Since(started).Abs() < reporting.SilenceLimit {
 		return h // Its first report may not have reached this node yet.

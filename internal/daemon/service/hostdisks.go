@@ -91,8 +91,6 @@ func (s *hostDisks) disksOf(ctx context.Context, m member, limit time.Duration) 
 	}
 	r, err := callOnce(ctx, c, hostLimit, client.ListHostDisks, &adminv1.ListHostDisksRequest{Host: m.Name})
 	switch {
-	case isUnknownCall(err):
-		return failure(states.InventoryOutdated, errHostTooOld(m.Name))
 	case err != nil:
 		return failure(states.InventoryFailed, err)
 	case len(r.Hosts) != 1:
@@ -125,13 +123,10 @@ func (r *router) namedHost(ctx context.Context, request proto.Message) (*admin.C
 	if err != nil {
 		return nil, err
 	}
-	// An older host would ignore the name, and with it the rules for the site's requests.
 	limited, cancel := context.WithTimeout(ctx, hostLimit)
 	defer cancel()
 	listed, err := c.ListHostDisks(limited, &adminv1.ListHostDisksRequest{Host: m.Name})
-	if isUnknownCall(err) {
-		err = errHostTooOld(m.Name)
-	} else if err == nil {
+	if err == nil {
 		err = r.target.keepLabels(request, listed.GetHosts())
 	}
 	if err != nil {
@@ -174,9 +169,4 @@ func hasLabels(listed []*adminv1.HostDisks, group string, labels map[string]stri
 		}
 	}
 	return len(missing) == 0
-}
-
-func errHostTooOld(host string) error {
-	return &redoubt.Error{Op: "manage the disks of", Object: host, Hint: "upgrade " + host + ", or run the command there as root, without --host",
-		Err: redoubt.NewRemoteError("the version of redoubtd on "+host+" does not let the site manage its disks", redoubt.ErrVersion)}
 }

@@ -48,7 +48,7 @@ func (s *Service) AdvertiseAddress(ctx context.Context, site rpc.CallFunc) {
 		case err == nil:
 			pause = advertiseEvery
 			retry.Reset()
-		case errors.Is(err, redoubt.ErrDenied), errors.Is(err, pki.ErrNoProtocol), errors.Is(err, redoubt.ErrNotFound): // The site runs an older version.
+		case errors.Is(err, redoubt.ErrDenied), errors.Is(err, pki.ErrNoProtocol):
 			pause = 10 * retry.Next()
 		default:
 			pause = retry.Next()

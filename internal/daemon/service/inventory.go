@@ -76,9 +76,6 @@ func (s *inventory) inventoryOf(ctx context.Context, m member) *adminv1.HostInve
 	}
 	r, err := callOnce(ctx, c, move.ListLimit+connectLimit, client.ListMachines, &adminv1.ListMachinesRequest{Host: m.Name})
 	switch {
-	case isUnknownCall(err):
-		return &adminv1.HostInventory{Host: m.Name, State: states.InventoryOutdated, Problem: "this version of redoubtd cannot list its VMs for the site",
-			Hint: "upgrade " + m.Name + ", or run redoubt vm list there"}
 	case err != nil:
 		return failure(states.InventoryFailed, err)
 	case len(r.Hosts) != 1:
@@ -92,12 +89,7 @@ func (s *inventory) inventoryOf(ctx context.Context, m member) *adminv1.HostInve
 // that. A node passes the request on to the host that it names.
 func (s *inventory) ProtectMachine(ctx context.Context, r *adminv1.ProtectMachineRequest) (*adminv1.ProtectMachineResponse, error) {
 	if s.isElsewhere(r.GetHost()) {
-		return s.sendToHost(ctx, "protect", &r.Host, r, func(c client) (*adminv1.ProtectMachineResponse, error) {
-			if err := move.CheckRemoteRequest(ctx, c, r); err != nil {
-				return nil, err
-			}
-			return c.ProtectMachine(ctx, r)
-		})
+		return s.sendToHost(ctx, &r.Host, func(c client) (*adminv1.ProtectMachineResponse, error) { return c.ProtectMachine(ctx, r) })
 	}
 	if err := s.isThisHost(r.GetHost()); err != nil {
 		return nil, err
@@ -111,7 +103,7 @@ func (s *inventory) ProtectMachine(ctx context.Context, r *adminv1.ProtectMachin
 // that takes UnprotectGroup, with the site's delay and approvals.
 func (s *inventory) ReleaseMachine(ctx context.Context, r *adminv1.ReleaseMachineRequest) (*adminv1.ProtectMachineResponse, error) {
 	if s.isElsewhere(r.GetHost()) {
-		return s.sendToHost(ctx, "release", &r.Host, r, func(c client) (*adminv1.ProtectMachineResponse, error) { return c.ReleaseMachine(ctx, r) })
+		return s.sendToHost(ctx, &r.Host, func(c client) (*adminv1.ProtectMachineResponse, error) { return c.ReleaseMachine(ctx, r) })
 	}
 	if err := s.isThisHost(r.GetHost()); err != nil {
 		return nil, err
@@ -127,14 +119,8 @@ func (s *inventory) isElsewhere(host string) bool {
 	return s.target != nil && !here
 }
 
-// machineRequest names a VM, or else a whole server.
-type machineRequest interface {
-	GetName() string
-	GetServer() bool
-}
-
-// sendToHost forwards r, whose field is host, and explains the refusal of a host that does not know the call.
-func (s *inventory) sendToHost(ctx context.Context, verb string, host *string, r machineRequest, send func(client) (*adminv1.ProtectMachineResponse, error)) (*adminv1.ProtectMachineResponse, error) {
+// sendToHost forwards a request. host points to the field in which the request names its host.
+func (s *inventory) sendToHost(ctx context.Context, host *string, send func(client) (*adminv1.ProtectMachineResponse, error)) (*adminv1.ProtectMachineResponse, error) {
 	m, err := s.target.protectedHost(ctx, *host)
 	if err != nil {
 		return nil, err
@@ -145,15 +131,5 @@ func (s *inventory) sendToHost(ctx context.Context, verb string, host *string, r
 		return nil, err
 	}
 	defer c.Close()
-	out, err := send(c)
-	if isUnknownCall(err) {
-		err = move.Outdated(verb, m.Name, r.GetName(), r.GetServer())
-	}
-	return out, err
-}
-
-// isUnknownCall reports whether a daemon is too old to know the method that was called. Unlike
-// an error about the version of a file, this one has no hint.
-func isUnknownCall(err error) bool {
-	return errors.Is(err, redoubt.ErrVersion) && redoubt.Hint(err) == ""
+	return send(c)
 }

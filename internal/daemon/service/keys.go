@@ -70,7 +70,7 @@ func recoveryKey(w keyring.Wrapped) *adminv1.RecoveryKey {
 func (s *siteKeys) keysOfNode(ctx context.Context, node redoubt.NodeID) *adminv1.NodeKeys {
 	r, err := callDaemon(ctx, s.peers, node, nodeKeysTimeout, client.GetKeys, &adminv1.GetKeysRequest{ThisNode: true})
 	if len(r.GetNodes()) != 1 {
-		return &adminv1.NodeKeys{Node: string(node), Problem: "no answer: " + errorText(err), Hint: "check that the node is running, and has been upgraded"}
+		return &adminv1.NodeKeys{Node: string(node), Problem: "no answer: " + errorText(err), Hint: "check that the node is running"}
 	}
 	return r.Nodes[0]
 }

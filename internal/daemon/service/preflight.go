@@ -44,11 +44,10 @@ type preflight struct {
 	joins   bool          // the request only waits for a failback that is already under way
 	dryRun  bool
 
-	results   []*adminv1.FailoverCheck
-	outage    *adminv1.OutageEstimate
-	vm        *adminv1.FailbackVM
-	unflushed []string // the clients of a host that is too old to flush or report them
-	refusal   error    // of the first check that failed
+	results []*adminv1.FailoverCheck
+	outage  *adminv1.OutageEstimate
+	vm      *adminv1.FailbackVM
+	refusal error // of the first check that failed
 }
 
 // CheckFailover runs all checks that precede a failover or a failback.
@@ -90,16 +89,16 @@ func (s *failovers) checkTest(ctx context.Context, r *adminv1.CheckFailoverReque
 	return &adminv1.CheckFailoverResponse{Checks: p.results, Ready: p.refusal == nil, Node: s.node.Name}, nil
 }
 
-// checkFirst returns the error of the first check that fails, or else the warnings of all checks and preflight.unflushed.
-func (s *failovers) checkFirst(ctx context.Context, r *adminv1.CheckFailoverRequest) (warnings, unflushed []string, _ error) {
+// checkFirst returns the error of the first check that fails, or else the warnings of all checks.
+func (s *failovers) checkFirst(ctx context.Context, r *adminv1.CheckFailoverRequest) (warnings []string, _ error) {
 	p, err := s.newPreflight(r)
 	if err == nil {
 		err = p.run(ctx)
 	}
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	return p.warnings(), p.unflushed, p.refusal
+	return p.warnings(), p.refusal
 }
 
 func (p *preflight) warnings() (warnings []string) {

@@ -142,9 +142,6 @@ func (p *preflight) checkHostClients(ctx context.Context) {
 			case x.Kind != "production":
 			case d.Unfrozen:
 				p.warn("clients", inUseWarning(d, x.Node), "")
-				if !d.Flushes {
-					p.unflushed = append(p.unflushed, fmt.Sprintf("all clients of disk %s, because %s runs an older version", d.Name, x.Node))
-				}
 			case d.Clients > 0 && !dispatch.IsMachine(p.g.Disks):
 				p.pass("clients", "%s: the group's hooks freeze these clients, and the failover disconnects them", describeUsers(d, x.Node))
 			}

@@ -34,7 +34,7 @@ func (p *preflight) checkOutage(r *adminv1.ProbeMachineResponse, captured bool, 
 		p.outage = r.Outage
 		p.pass(name, "%s", completeEstimate(p.outage, start))
 	case captured:
-		p.warn(name, "the outage cannot be estimated: "+vm.Printable(cmp.Or(r.GetOutageError(), "the host did not answer, or runs an older version, which reads all of the disks while the VM is down")), "")
+		p.warn(name, "the outage cannot be estimated: "+vm.Printable(cmp.Or(r.GetOutageError(), "the host did not answer")), "")
 	}
 }
 

@@ -20,7 +20,7 @@ func TestDryRunEstimatesTheOutage(t *testing.T) {
 		{&adminv1.ProbeMachineResponse{FullRead: "of X", Outage: hostEstimate(source.Estimate{Read: 2 << 40, Send: 1 << 20, Transfer: 3 * time.Hour})}, 0,
 			"because of X\nok: expect an outage of at least 3h0m0s: 3h0m0s to read 2.0 TiB and send 1.0 MiB; not included: the time on the link (not measured yet), the shutdown (not measured yet), the start"},
 		{&adminv1.ProbeMachineResponse{OutageError: "busy"}, 0, "warning: the outage cannot be estimated: busy"},
-		{nil, 0, "older version"},
+		{nil, 0, "the host did not answer"},
 	} {
 		p, got := &preflight{dryRun: true}, ""
 		p.checkOutage(c.answer, true, c.start)

@@ -271,7 +271,7 @@ func (s *primary) exports(want redoubt.GroupID) []*adminv1.Export {
 			u, unfrozen := g.Users(d.Name)
 			unfrozen = unfrozen && machineAtHome(g).GetName() == "" // a guest is shut down
 			d.Programs, d.Mounts, d.UnknownClients, d.Unfrozen = u.Programs, u.Mounts, uint32(u.Unknown), unfrozen
-			d.Flushes = true
+			d.Flushes = true // Version 0.6.0 checks it.
 			if d.Devices = u.Devices; st.Capture != nil {
 				d.Devices = s.serverDevices(st.ID, d.Name)
 			}

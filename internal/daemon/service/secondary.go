@@ -298,7 +298,7 @@ func (s *secondary) exportInfo(in *export.Instance) *adminv1.Export {
 	for _, d := range x.Disks {
 		u := in.Users(d.Name)
 		d.Programs, d.Mounts, d.UnknownClients, d.Unfrozen = u.Programs, u.Mounts, uint32(u.Unknown), d.Clients > 0
-		d.Flushes = true
+		d.Flushes = true // Version 0.6.0 checks it.
 	}
 	sharing.Apply(x.Disks, s.target.Shares.SharesOf(in))
 	addMountCommands(x)

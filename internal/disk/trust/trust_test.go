@@ -10,7 +10,7 @@ import (
 
 var early, late = redoubt.Position{Epoch: 1, LSN: 7}, redoubt.Position{Epoch: 2, LSN: 9}
 
-// sentence is what version 0.3.0 stores and sends for the damage "a loss" after early.
+// sentence is what version 0.3.0 stored for the damage "a loss" after early.
 const sentence = "possible data damage: the disks, and recovery points and branches after 1:7, may be wrong even if the sites are equal: a loss"
 
 func TestGroupShowsItsWorstDisk(t *testing.T) {
@@ -44,7 +44,7 @@ func TestGroupShowsItsWorstDisk(t *testing.T) {
 	}
 }
 
-func TestReleasedState(t *testing.T) {
+func TestOldGroupIsConverted(t *testing.T) {
 	loss := Status{Damaged, early, "a loss"}
 	type disks = map[redoubt.DiskID]Disk
 	for stored, want := range map[string]Group{
@@ -56,7 +56,7 @@ func TestReleasedState(t *testing.T) {
 		`{"unprovable":{"cause":"a loss","after":{"epoch":1,"lsn":7}}}`: {Disks: disks{1: {Damaged: true}, 2: {Damaged: true}}, Damage: loss},
 		`{"unprovable":{"cause":"` + sentence + `"}}`:                   {Disks: disks{1: {Damaged: true}, 2: {Damaged: true}}, Damage: loss},
 	} {
-		var r Released
+		var r OldGroup
 		if err := json.Unmarshal([]byte(stored), &r); err != nil {
 			t.Fatal(err)
 		}
@@ -67,7 +67,7 @@ func TestReleasedState(t *testing.T) {
 	}
 }
 
-func TestReleasedSentence(t *testing.T) {
+func TestSentenceIsReadBack(t *testing.T) {
 	for text, want := range map[string]Status{"": {State: Trusted}, "a write": {State: InDoubt, Cause: "a write"}, sentence: {Damaged, early, "a loss"}} {
 		if got := (Status{}).Or(text); got != want || got.String() != text {
 			t.Errorf("%q: got %+v", text, got)

@@ -142,7 +142,7 @@ func (a *Agent) listenTo(ctx context.Context, pool *rpc.Pool, addr string, seria
 		case err == nil:
 			a.learn(t)
 			return
-		case errors.Is(err, redoubt.ErrDenied), errors.Is(err, pki.ErrNoProtocol): // it may be of a version without this protocol
+		case errors.Is(err, redoubt.ErrDenied), errors.Is(err, pki.ErrNoProtocol):
 			pause = min(2*pause+pace, time.Minute)
 		default:
 			pause = time.Second

@@ -23,11 +23,11 @@ type Token struct {
 	Authority pki.Fingerprint
 	Secret    string
 	// Mistyped says that the text that was parsed fails its checksum. That is no reason to refuse it,
-	// because the tokens of version 0.4.0 and older have none.
+	// because the tokens of version 0.4.0 and older have none, and a site keeps them for up to a year.
 	Mistyped bool
 }
 
-// A secret ends with a checksum of the token's text, which older versions take for part of the secret.
+// A secret ends with a checksum of the token's text. The site takes it for part of the secret.
 const (
 	secretLen   = 26
 	checksumLen = 3

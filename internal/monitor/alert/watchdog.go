@@ -33,7 +33,7 @@ const (
 	// While the site responds, a host asks three times in the hold time, but at least this often.
 	// A node may serve a thousand hosts, and must stay idle.
 	maxProbePause = 10 * time.Second
-	// refusedInterval applies while the site rejects the call, as an older version does.
+	// refusedInterval applies while the site refuses this host.
 	refusedInterval = time.Minute
 	// settingsTimeout is how long a node waits for an up-to-date catalog before it answers without.
 	settingsTimeout = time.Second
@@ -131,8 +131,6 @@ func WatchSite(o Options, call rpc.CallFunc) *Watchdog {
 				s, _ = loadSettings(w.Catalog()) // The store has only documents that can be decoded.
 			}
 			r.problem, r.pause = &problem{}, min(s.Hold/3, maxProbePause)
-		case errors.Is(err, redoubt.ErrNotFound): // The node runs a version without alerts.
-			r.problem, r.pause = &problem{}, refusedInterval
 		default:
 			r.problem = new(problemOf([]events.Reason{health.SiteUnreachable.New(errtext.Describe(err))}))
 			if errors.Is(err, redoubt.ErrDenied) {

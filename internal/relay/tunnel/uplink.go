@@ -52,7 +52,7 @@ func (u *uplink) run(ctx context.Context) {
 	defer u.wg.Wait()
 	for pause := time.Duration(0); sleep(ctx, pause); {
 		err := u.hold(ctx)
-		if errors.Is(err, redoubt.ErrDenied) || errors.Is(err, pki.ErrNoProtocol) { // it may be of a version without relays
+		if errors.Is(err, redoubt.ErrDenied) || errors.Is(err, pki.ErrNoProtocol) {
 			pause = min(pause+redial, time.Minute)
 		} else {
 			pause = redial

@@ -16,7 +16,6 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/restore/filetree"
@@ -140,7 +139,7 @@ func TestLargeFilesAreComparedWhateverTheirHoles(t *testing.T) {
 // Its metadata depends only on the size. sent counts the bytes of content.
 func onePoint(name string, content []byte, sent *int) Point {
 	return func(_ context.Context, r *adminv1.ReadTreeRequest, sink admin.TreeSink) error {
-		err := sink.Begin(&adminv1.TreeHeader{Comparable: true})
+		err := sink.Begin(&adminv1.TreeHeader{})
 		if name != "." && err == nil {
 			err = sink.Entry(&adminv1.TreeEntry{Path: []byte("."), Mode: unix.S_IFDIR})
 		}
@@ -191,15 +190,6 @@ func TestUnreadableContentIsNeitherEqualNorChanged(t *testing.T) {
 			return read(sink)
 		}
 		expect(t, summaries(t, good, Point(damaged), Options{AllContent: true}), "file: "+problem)
-	}
-}
-
-func TestAnOlderNodeCannotCompareDirectories(t *testing.T) {
-	older := Point(func(_ context.Context, _ *adminv1.ReadTreeRequest, sink admin.TreeSink) error {
-		return errors.Join(sink.Begin(&adminv1.TreeHeader{}), sink.Entry(&adminv1.TreeEntry{Path: []byte("."), Mode: unix.S_IFDIR}))
-	})
-	if err := Compare(t.Context(), older, older, Options{}, nil); !errors.Is(err, redoubt.ErrState) {
-		t.Fatal(err)
 	}
 }
 

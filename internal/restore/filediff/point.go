@@ -3,11 +3,7 @@ package filediff
 import (
 	"context"
 	"errors"
-	"fmt"
 
-	"golang.org/x/sys/unix"
-
-	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/restore/filetree"
@@ -21,27 +17,8 @@ type Point func(ctx context.Context, r *adminv1.ReadTreeRequest, sink admin.Tree
 // content is read.
 func (p Point) List(ctx context.Context) filetree.Listing {
 	return spooled(filetree.Stored(func(sink admin.TreeSink) error {
-		return p(ctx, &adminv1.ReadTreeRequest{NoContent: true}, &versionCheck{TreeSink: sink})
+		return p(ctx, &adminv1.ReadTreeRequest{NoContent: true}, sink)
 	}))
-}
-
-// versionCheck refuses a directory from a node that would send all of it for each batch.
-type versionCheck struct {
-	admin.TreeSink
-	comparable bool
-}
-
-func (v *versionCheck) Begin(h *adminv1.TreeHeader) error {
-	v.comparable = h.GetComparable()
-	return v.TreeSink.Begin(h)
-}
-
-func (v *versionCheck) Entry(e *adminv1.TreeEntry) error {
-	if !v.comparable && e.GetMode()&unix.S_IFMT == unix.S_IFDIR {
-		return &redoubt.Error{Op: "compare directories", Err: fmt.Errorf("the node runs an older version, which can compare only single files: %w", redoubt.ErrState),
-			Hint: "upgrade the nodes of the secondary site"}
-	}
-	return v.TreeSink.Entry(e)
 }
 
 var (

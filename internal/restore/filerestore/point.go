@@ -23,8 +23,6 @@ func NewestPoint(ctx context.Context, c *admin.Client, group, name string, silen
 			warnings = append(warnings, fmt.Sprintf("the path cannot be read at recovery point %s: %s", v.Point, v.Entry.Problem))
 		case v.Unsettled && i > 0 && i < len(r.Versions)-1 && r.Versions[i-1].GetEntry().GetKind() == "file":
 			point, warnings = v.Point, []string{"the file changed just before it was deleted; to get the version before that, use --at " + r.Versions[i-1].Point}
-		case v.Entry.Kind == "directory" && i < len(r.Versions)-1 && !r.ByContent:
-			point, warnings = v.Point, []string{"this is the last state of the directory; if it was emptied before it was deleted, choose an earlier time with --at"}
 		default:
 			point, warnings = v.Point, nil
 		}

@@ -76,10 +76,7 @@ func TestFilesBecomePrivateIfTheirProtectionIsMissing(t *testing.T) {
 	t.Chdir(t.TempDir())
 	sh(t, "mkdir -m 755 open")
 	extract(t, "open", false, false, entry(".", unix.S_IFDIR|0o700), entry("file", unix.S_IFREG|0o644))
-	x, err := newExtractor("from-old-node", Options{})
-	must(t, err)
-	must(t, x.Begin(&adminv1.TreeHeader{}), x.Entry(entry(".", unix.S_IFREG|0o660)), x.End(), x.Close())
-	if got := sh(t, "stat -c %a open/file from-old-node"); got != "600\n600" || len(x.Notes()) != 1 {
-		t.Errorf("the modes are %q, and the warnings %q", got, x.Notes())
+	if got := sh(t, "stat -c %a open/file"); got != "600" {
+		t.Errorf("the mode is %q", got)
 	}
 }

@@ -119,8 +119,7 @@ func differences(a, b *Item) (d Difference) {
 	}
 	// Programs can set a file's modification time, but not its change time.
 	untouched := a.Changed != nil && proto.Equal(a.Changed, b.Changed) && proto.Equal(a.Modified, b.Modified) && a.Inode == b.Inode
-	sized := len(a.HardLink) == 0 && len(b.HardLink) == 0 // an older node sends a hard link without its size
-	if a.Type() == unix.S_IFREG && sized && a.Size != b.Size {
+	if a.Type() == unix.S_IFREG && a.Size != b.Size {
 		d |= Content
 	} else if a.Type() == unix.S_IFREG && !untouched {
 		d |= Unconfirmed

@@ -160,13 +160,8 @@ func (x *Extractor) failed(e *adminv1.TreeEntry, err error) error {
 		Hint: "the copy is incomplete; fix the cause and repeat it with --force, or write an archive with `redoubt files get --tar`"}
 }
 
-// Begin notes whether the node sends ACLs.
-func (x *Extractor) Begin(h *adminv1.TreeHeader) error {
-	if !h.GetHasAttributes() {
-		x.dirs[0].private = "the node runs an older version, which does not read ACLs"
-	}
-	return nil
-}
+// Begin does nothing.
+func (*Extractor) Begin(*adminv1.TreeHeader) error { return nil }
 
 // Entry finishes what precedes e, and creates e.
 func (x *Extractor) Entry(e *adminv1.TreeEntry) error {
@@ -229,7 +224,7 @@ func (x *Extractor) enter(e, attributes *adminv1.TreeEntry) error {
 		return err
 	}
 	parent := x.current()
-	if err := x.push(directory{path: string(e.GetPath()), root: root, private: x.dirs[0].private}); err != nil {
+	if err := x.push(directory{path: string(e.GetPath()), root: root}); err != nil {
 		return err
 	}
 	d := &x.dirs[len(x.dirs)-1]
@@ -289,7 +284,7 @@ func (x *Extractor) create(e *adminv1.TreeEntry) (err error) {
 		x.note(&x.Existing, e.GetPath(), "is a hard link to a file that was not restored, and was left out")
 		return nil
 	case link != "":
-		if dir.private != x.dirs[0].private && e.GetMode()&0o077 != 0 && path.Dir(link) != dir.path {
+		if dir.private != "" && e.GetMode()&0o077 != 0 && path.Dir(link) != dir.path {
 			x.note(&x.Existing, e.GetPath(), "is a hard link, and was left out because "+dir.private)
 			return nil
 		}

@@ -34,8 +34,8 @@ func problemItem(path, problem string) *Item {
 type Listing = iter.Seq2[*Item, error]
 
 // Stored returns the listing of the tree that read sends to its sink, usually with
-// admin.Client.CopyTree and a request that sets NoContent. An older node sends the content anyway,
-// which is discarded. The request stays open while the listing is read.
+// admin.Client.CopyTree and a request that sets NoContent. The request stays open while the
+// listing is read.
 func Stored(read func(admin.TreeSink) error) Listing {
 	return func(yield func(*Item, error) bool) {
 		if err := read(listingSink(yield)); err != nil && !errors.Is(err, errEnough) {

@@ -29,8 +29,6 @@ type Tar struct {
 	top  string
 	left []redoubt.Extent // the parts of the current file that are still to be written
 	pad  uint64           // the zeros that follow them
-
-	unknownACLs bool // the node does not send them
 }
 
 // NewTar returns an archive in which the top of the tree has the given name. The tree should be
@@ -39,11 +37,8 @@ func NewTar(w io.Writer, top string) *Tar {
 	return &Tar{out: bufio.NewWriterSize(w, 256<<10), top: top}
 }
 
-// Begin notes whether the node sends ACLs. If it does not, all files become private.
-func (t *Tar) Begin(h *adminv1.TreeHeader) error {
-	t.unknownACLs = !h.GetHasAttributes()
-	return nil
-}
+// Begin does nothing.
+func (*Tar) Begin(*adminv1.TreeHeader) error { return nil }
 
 var paxKey = strings.NewReplacer("%", "%25", "=", "%3D", "\x00", "%00")
 
@@ -82,9 +77,6 @@ func (t *Tar) Entry(e *adminv1.TreeEntry) error {
 	name, link := path.Join(t.top, string(e.GetPath())), string(e.GetTarget())
 	records := paxRecord("mtime", paxTime(e.GetModified().GetSeconds(), e.GetModified().GetNanos())) + attributeRecords(e)
 	mode := modeWithoutACL(e) // tar ignores ACLs unless it is told otherwise
-	if t.unknownACLs {
-		mode &^= 0o077
-	}
 	var sparseMap string
 	switch {
 	case len(e.GetHardLink()) > 0:

@@ -292,7 +292,7 @@ func (s Site) hostReceipt(ctx context.Context, g catalog.Group, limit int) (*adm
 	if g.Receipt != nil {
 		answer, err := s.AskHost(ctx, request)
 		if s.Moves.ended(answer.GetReceipt()) {
-			return nil, fmt.Errorf("the host runs an older redoubtd, which replaced its list when production changed nodes: %w", redoubt.ErrVersion)
+			return nil, fmt.Errorf("an earlier version of redoubtd replaced the host's list when production changed nodes: %w", redoubt.ErrVersion)
 		}
 		return answer.GetReceipt(), err
 	}

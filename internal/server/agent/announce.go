@@ -55,7 +55,7 @@ func (h *Host) announceStart(ctx context.Context, group redoubt.GroupID) bool {
 	defer cancel()
 	var down *server.Downtime
 	err := h.Call(ctx, server.MethodStarted, h.announcer.announcement(group), &down)
-	if err != nil && !errors.Is(err, redoubt.ErrNotFound) { // An older site lacks the method, and a new one the group.
+	if err != nil && !errors.Is(err, redoubt.ErrNotFound) { // A new site does not know the group.
 		return false
 	}
 	h.announcer.answer.Store(&startAnswer{down, time.Now()})

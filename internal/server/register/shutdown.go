@@ -49,7 +49,7 @@ func (d *shutdown) over(c *catalog.Catalog, g *catalog.Group) bool {
 	return d.endedBy(g.Written(newest.Position), time.Unix(0, newest.Time))
 }
 
-// endedBy does not depend on the announcement of the start, which may have reached a node of an older version.
+// endedBy does not depend on the announcement of the start, which may have been lost.
 func (d *shutdown) endedBy(point redoubt.Position, taken time.Time) bool {
 	if point.Epoch > d.Epoch {
 		return true

@@ -84,7 +84,7 @@ func reportBoot(ctx context.Context, observe func(context.Context) (vm.BootRepor
 	}
 }
 
-// writeToRunner fails on a runner of an older version, which does not provide the port.
+// writeToRunner fails if the hypervisor does not provide the port.
 func writeToRunner(line []byte) error {
 	port, err := os.OpenFile(vm.BootReportDevice, os.O_WRONLY|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
 	if err != nil {

@@ -260,7 +260,7 @@ func (h *Host) askSite(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, askInterval)
 	defer cancel()
 	var disks siteDisks
-	if err := h.site(ctx, methodDisks, struct{}{}, &disks); err == nil || errors.Is(err, redoubt.ErrNotFound) { // An older site shares nothing.
+	if err := h.site(ctx, methodDisks, struct{}{}, &disks); err == nil {
 		h.atSite.Store(&disks)
 	}
 }

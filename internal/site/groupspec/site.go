@@ -47,7 +47,7 @@ type Site struct {
 }
 
 // NewSite returns the Site of a node. labels returns the labels of a group whose host was lost
-// before it sent any Spec, as a host of an older version does not.
+// before it sent any Spec.
 func NewSite(c Cluster, labels func(host, group string) map[string]string) *Site {
 	return &Site{cluster: c, labels: labels, busy: map[string]time.Time{}, cache: map[string]document.Entry[record]{}}
 }

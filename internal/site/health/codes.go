@@ -359,7 +359,6 @@ var (
 	ScrubLate = define("scrub-late", Warning, "docs/guides/nodes.md",
 		"node {node} has not finished checking its data for corruption after {time}",
 		"see redoubt node scrub {node}; if target.scrub.rate is set, raise or remove it")
-	OlderNodeFull   = NodeNearlyFull.variant(Critical, NodeFull.text, NodeNearlyFull.hint)
 	DeletionPending = define("deletion-pending", Notice, "docs/guides/approvals.md",
 		"{request}", "")
 	RequestPending = define("request-pending", Notice, "docs/guides/approvals.md",
@@ -406,7 +405,7 @@ var (
 		Degraded.hint+"; to try an earlier recovery point, run redoubt failover test {group} --at TIME")
 	Healing = define("healing", Warning, troubleshooting,
 		"{writer} has been asked to send the lost data again; recovery points made after that are complete",
-		"this needs no action while the host is replicating. Hosts of version 0.5.0 and earlier ignore the request: if the disks of such a host are intact, run `redoubt resync {group}`")
+		"this needs no action while the host is replicating")
 	HealingFailedOver = Healing.variant(Warning, Healing.text, "this needs no action while that node is running")
 	CannotHeal        = Healing.variant(Critical,
 		"the lost data is not sent again: {cause}",

@@ -5,7 +5,6 @@ const (
 	InventoryListed      = "listed"
 	InventoryNoLibvirt   = "no-libvirt"
 	InventoryUnreachable = "unreachable"
-	InventoryOutdated    = "outdated"
 	InventoryFailed      = "failed"
 )
 

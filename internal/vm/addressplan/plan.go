@@ -152,7 +152,7 @@ const installHint = "in a server, run redoubt server protect again; in a VM, run
 
 func (p *Plan) warnOfUnknowns() {
 	if p.Facts.Origin == "" {
-		p.warn("the machine's addresses are unknown, so only those in its group's address rules are checked for duplicates; upgrade Redoubt on its host, and run qemu-guest-agent if it is a VM")
+		p.warn("the machine's addresses are unknown, so only those in its group's address rules are checked for duplicates; if it is a VM, run qemu-guest-agent in it")
 	}
 	if p.Facts.Origin != readdress.FromFiles {
 		p.warn("the machine is not known to have the unit that applies address rules, and no rule changes an address that comes from DHCP; %s", installHint)

@@ -134,7 +134,7 @@ func (d *Dispatcher) FailbackWarnings(ctx context.Context, id redoubt.GroupID) [
 	if files == nil && p.Runs() {
 		ctx, cancel := context.WithTimeout(ctx, refreshTime)
 		defer cancel()
-		files, _ = call[[]readdress.Mention](ctx, d, p.Runner, runner.MethodFiles, p.ID) // an older runner lacks the method
+		files, _ = call[[]readdress.Mention](ctx, d, p.Runner, runner.MethodFiles, p.ID) // Without an answer, no file is named.
 	}
 	files, complete := readdress.BoundMentions(files, maxWarnedFiles)
 	home, _ := homeAddresses.Value(d.catalog, p.UUID) // without it, more files are named
@@ -168,18 +168,13 @@ func (d *Dispatcher) addressConflict(id redoubt.GroupID, m runner.Mapping) strin
 	return ""
 }
 
-// ignoresRules reports whether a runner is too old for the address rules that would apply.
-func ignoresRules(fit runner.Fit, m runner.Mapping, test bool) bool {
-	return !fit.AppliesAddressRules && m.AddressRules(test) != nil
-}
-
 // needsAddresses reports whether the copy is about to be started with the current rules.
 func (p *Placement) needsAddresses() bool {
 	starting := p.State == runner.Starting || p.State == runner.Failed
 	return starting && !p.Halted && (p.Addresses == nil || !p.AddressesFixed)
 }
 
-// mapping returns m with the address rules that are recorded for the copy. A placement from an older node has none.
+// mapping returns m with the address rules that are recorded for the copy. A placement that an earlier version stored has none.
 func (p *Placement) mapping(m runner.Mapping) runner.Mapping {
 	if p.Addresses == nil {
 		return m

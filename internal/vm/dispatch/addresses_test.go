@@ -13,11 +13,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 )
 
-func TestAnOlderRunnerDoesNotIgnoreAddressRulesSilently(t *testing.T) {
+func TestAVMThatRunsWithoutItsAddressRulesIsUnproven(t *testing.T) {
 	rules := runner.Mapping{"address.10.0.0.5": "10.1.0.5"}
-	if fit := (runner.Fit{}); !ignoresRules(fit, rules, false) || ignoresRules(fit, rules, true) || ignoresRules(fit, nil, false) {
-		t.Error("an older runner must be refused exactly where rules apply")
-	}
 	for applied, want := range map[bool]runner.State{true: runner.Ready, false: runner.Unproven} {
 		p := Placement{Addresses: &addressplan.Assignment{Rules: rules}}
 		if p.see(runner.Report{State: runner.Ready, HasAddressRules: applied}, time.Now(), time.Minute); p.State != want {

@@ -58,16 +58,11 @@ func (d *Dispatcher) tryAt(ctx context.Context, names []string, id redoubt.Group
 	var wg sync.WaitGroup
 	for i, name := range names {
 		wg.Go(func() {
-			fit, err := call[runner.Fit](ctx, d, name, runner.MethodFit, runner.Trial{Group: string(id), Definition: *def, Mapping: m, Test: test, NVRAMSize: new(len(def.NVRAM))})
+			fit, err := call[runner.Fit](ctx, d, name, runner.MethodFit, runner.Trial{Group: string(id), Definition: *def, Mapping: m, Test: test, NVRAMSize: len(def.NVRAM)})
 			if err != nil {
 				fit.Lacks = []string{errtext.WithHint(err)}
-			} else if ignoresRules(fit, m, test) {
-				fit.Lacks = append(fit.Lacks, "the runner's version of Redoubt would ignore the address rules: upgrade it, or remove the rules with redoubt vm map --unset KEY")
 			} else if len(fit.Lacks) == 0 {
 				time.AfterFunc(silence, cancel) // one whose libvirt hangs holds up no failover
-			}
-			if err == nil && !fit.DropsEnlightenments && m.DropsEnlightenment(def) {
-				fit.Risks = append(fit.Risks, "the runner's version of Redoubt would ignore the mapping's hyperv keys: upgrade it")
 			}
 			fits[i] = Fit{Group: id, Runner: name, Fit: fit}
 			if o := def.Observed; o != nil {

@@ -179,7 +179,7 @@ func (p *Placement) see(r runner.Report, now time.Time, limit time.Duration) {
 		p.Hint = "the start is retried automatically; to use another runner, run " + p.startIt() + " --runner OTHER"
 	case p.Runs() && p.Addresses != nil && len(p.Addresses.Rules) > 0 && !r.HasAddressRules:
 		p.State, p.Problem = runner.Unproven, "the VM has its old addresses, because runner "+p.Runner+" has started it without the address rules"
-		p.Hint = "upgrade Redoubt on the runner and start the VM again, or move it: " + p.startIt() + " --runner OTHER"
+		p.Hint = "shut the VM down and start it again: " + p.startIt()
 	case r.State == runner.Ready:
 		p.ReadyAfter = cmp.Or(p.ReadyAfter, max(1, now.Sub(p.Asked)))
 	case r.State == runner.Booting && r.BootFailed:

@@ -57,7 +57,7 @@ func explainHold(id redoubt.GroupID, state libvirt.State, unchanged bool) (hint 
 	if unchanged {
 		hint += "Do not delete the disks that the VM has now, because they may hold newer writes. To keep the writes in a snapshot overlay, start the VM with virsh start and merge the overlay"
 	} else {
-		hint += vm.StaleOverlay
+		hint += "Do not start it before, and merge no overlay: that would overwrite what the other site wrote"
 		held = redoubt.NewRemoteError(held.Error(), errHeld, errStaleOverlays)
 	}
 	return hint, held

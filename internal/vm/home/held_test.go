@@ -9,17 +9,16 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
-// The commands and the hook of version 0.3.0 know only the texts.
-func TestProblemsHaveKindsAndTheirOldTexts(t *testing.T) {
+func TestProblemsHaveKinds(t *testing.T) {
 	for _, state := range []libvirt.State{libvirt.Off, libvirt.Running} {
 		for unchanged, want := range map[bool]string{false: vm.ProblemStaleOverlays, true: vm.ProblemOther} {
 			hint, held := explainHold("web", state, unchanged)
-			if !errors.Is(held, errHeld) || kindOf(held) != want || strings.Contains(hint, vm.StaleOverlay) == unchanged {
+			if !errors.Is(held, errHeld) || kindOf(held) != want || strings.Contains(hint, "merge no overlay") == unchanged {
 				t.Errorf("%s, unchanged %t: %v; %s", state, unchanged, held, hint)
 			}
 		}
 	}
-	if err := trouble("web", "", "%w: vda", errHalfMerged); kindOf(err) != vm.ProblemHalfMerged || !strings.Contains(err.Error(), vm.HalfMerged) {
+	if err := trouble("web", "", "%w: vda", errHalfMerged); kindOf(err) != vm.ProblemHalfMerged {
 		t.Errorf("an unmerged disk: %v", err)
 	}
 }

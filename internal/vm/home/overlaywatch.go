@@ -177,7 +177,6 @@ func (w *overlayWatcher) confirmMarks(ctx context.Context) {
 			continue
 		}
 		status, a := w.k.group.Status(), new(markAnswer)
-		// A secondary of an older version lacks the call, and answers once it is upgraded.
 		if status.Acked >= at.LSN && w.k.host.Call(ctx, markMethod, markQuestion{w.k.id, status.UUID, *at}, a) == nil {
 			answered = *at
 			w.answer.Store(a)

@@ -5,11 +5,10 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
-var errHalfMerged = errors.New(vm.HalfMerged)
+var errHalfMerged = errors.New("a disk may be half merged")
 
 // unmergedDisks returns the overlay watcher's latest overlayState.Unmerged.
 func (k *Reconciler) unmergedDisks() []string { return *cmp.Or(k.unmerged.Load(), new([]string)) }

@@ -181,7 +181,7 @@ func (c *capturer) protect(ctx context.Context) (err error) {
 	if _, err := ask(ctx, c.daemon.SetMachine, &adminv1.SetMachineRequest{Group: p.Group, Name: c.name, Excluded: c.Targets}); err != nil {
 		c.report.Warn(err.Error()) // the daemon keeps trying
 	}
-	// The daemon's unit hides some directories, so only its own attempt counts. An older daemon makes none.
+	// The daemon's unit hides some directories, so only its own attempt counts.
 	probed, _ := ask(ctx, c.daemon.ProbeMachine, &adminv1.ProbeMachineRequest{Group: p.Group})
 	c.report.Warn(slices.Concat(probed.GetLacks(), probed.GetRisks())...)
 	c.adopted = waiting != nil

@@ -47,7 +47,7 @@ func (p *protection) ended(ctx context.Context, daemon *admin.Client) bool {
 func (p *protection) hasStaleOverlays(ctx context.Context, daemon *admin.Client) bool {
 	st, err := daemon.GetStatus(ctx, &adminv1.GetStatusRequest{})
 	return err == nil && slices.ContainsFunc(st.Groups, func(g *adminv1.Group) bool {
-		return g.Id == p.Group && g.GetMachine().GetState() == vm.Held && vm.ProblemKind(g.Machine) == vm.ProblemStaleOverlays
+		return g.Id == p.Group && g.GetMachine().GetState() == vm.Held && g.Machine.ProblemKind == vm.ProblemStaleOverlays
 	})
 }
 

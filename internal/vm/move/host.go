@@ -58,10 +58,7 @@ func Open(ctx context.Context, daemon *admin.Client, report Reporter) (*Host, er
 	if err != nil {
 		return nil, err
 	}
-	kind, socket := "libvirt", c.Node["libvirt.socket"].GetValue()
-	if setting, ok := c.Node["hypervisor"]; ok { // an older daemon knows only libvirt
-		kind = setting.GetValue()
-	}
+	kind, socket := c.Node["hypervisor"].GetValue(), c.Node["libvirt.socket"].GetValue()
 	h := &Host{
 		daemon: daemon, hypervisor: hypervisor.Open(kind, socket), virt: libvirt.New(socket), report: report, program: os.Executable,
 		records: filepath.Join(c.Node["data_dir"].GetValue(), "moves"), runDir: filepath.Clean(c.Node["run_dir"].GetValue()),

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/internal/vm/storage"
@@ -99,14 +98,8 @@ func (c *copier) checkServedImages(ctx context.Context, wait time.Duration) erro
 		return err
 	}
 	g, err := c.production(ctx, c.Plan.Group)
-	if st := g.GetVerify(); slices.ContainsFunc(c.todo, func(k disk) bool { return isSuspected(st, k.Export) }) {
+	if st := g.GetVerify(); slices.ContainsFunc(c.todo, func(k disk) bool { return slices.Contains(st.GetSuspectedDisks(), k.Export) }) {
 		return refusal(startAgain, "during the copy, %s", st.Suspicion)
 	}
 	return err
-}
-
-// isSuspected reports whether a disk may have been changed by another program. A daemon of version
-// 0.3.0 does not say which disks its suspicion is about, so it counts for all.
-func isSuspected(st *adminv1.VerifyStatus, name string) bool {
-	return slices.Contains(st.GetSuspectedDisks(), name) || st.GetTrust() == nil && st.GetSuspicion() != ""
 }

@@ -201,7 +201,7 @@ func (pl *planner) checkNewestDisks(ctx context.Context, d *libvirt.Domain, way 
 		case g.Role != states.RoleSource, kept.GetName() != pl.name, kept.State == states.VMMissing:
 		case kept.State == vm.Held:
 			return refusal(kept.Hint, "%s", kept.Problem)
-		case way == protect && !pl.options.AcceptDisks && vm.ProblemKind(kept) == vm.ProblemHalfMerged:
+		case way == protect && !pl.options.AcceptDisks && kept.ProblemKind == vm.ProblemHalfMerged:
 			return refusal(kept.Hint, "%s", kept.Problem)
 		case way == protect && pl.hasLeft(ctx, d, g.Id):
 			return refusal(fmt.Sprintf("shut the VM down, and pass the output of `redoubt vm definition %[1]s` to virsh define; to stop using the group's disks instead, run redoubt group remove %[1]s", g.Id),

@@ -11,14 +11,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
@@ -147,43 +145,6 @@ func (r *Remote) answer(ctx context.Context, a *attempt, o Options, cancel bool)
 	}
 	now := a.snapshot()
 	return &adminv1.ProtectMachineResponse{Notes: now.notes, Warnings: now.warnings}, nil
-}
-
-// CheckRemoteRequest refuses a request whose host is too old for it. Such a host would ignore snapshot
-// capture and move the VM's disks, and would take a request for a server for one that lacks a name.
-func CheckRemoteRequest(ctx context.Context, c adminv1connect.AdminServiceClient, q *adminv1.ProtectMachineRequest) error {
-	if !q.GetServer() && q.GetCapture() != config.CaptureSnapshot && q.GetInterval() == "" {
-		return nil
-	}
-	op, object := "protect VM", q.GetName()
-	if q.GetServer() {
-		op, object = "protect server", q.GetHost()
-	}
-	r, err := c.ListMachines(ctx, &adminv1.ListMachinesRequest{Host: q.GetHost()})
-	for _, h := range r.GetHosts() {
-		switch {
-		case h.Server != nil, h.SnapshotCapture && !q.GetServer():
-		case h.Problem != "":
-			return &redoubt.Error{Op: op, Object: object, Err: redoubt.NewRemoteError(h.Problem, redoubt.ErrUnavailable), Hint: h.Hint}
-		case q.GetServer():
-			return Outdated("protect", h.Host, "", true)
-		default:
-			return &redoubt.Error{Op: op, Object: object, Hint: "upgrade " + h.Host,
-				Err: redoubt.NewRemoteError("the version of redoubtd on "+h.Host+" has no snapshot capture", redoubt.ErrVersion)}
-		}
-	}
-	return err
-}
-
-// Outdated returns the error for a host that is too old to protect or release, as verb says, the VM
-// with this name or the whole server.
-func Outdated(verb, host, name string, server bool) error {
-	noun := "VM"
-	if server {
-		noun, name = "server", host
-	}
-	return &redoubt.Error{Op: verb + " " + noun, Object: name, Hint: fmt.Sprintf("upgrade %s, or run redoubt %s %s there as root", host, strings.ToLower(noun), verb),
-		Err: redoubt.NewRemoteError(fmt.Sprintf("the version of redoubtd on %s cannot %s %ss for the site", host, verb, noun), redoubt.ErrVersion)}
 }
 
 // begin starts a move, and waits until it is recorded or refused.

@@ -9,7 +9,7 @@ import (
 
 // A backend implements the operations that differ between hypervisors. The caller holds the machine's lock.
 type backend interface {
-	// fit says what this host lacks. def has no files, and nvramSize is -1 if it is unknown.
+	// fit says what this host lacks. def has no files.
 	fit(ctx context.Context, o Order, def *vm.Definition, nvramSize int) (Fit, error)
 	// define creates or replaces the VM, which is off. It saves the record before the VM exists.
 	define(ctx context.Context, m *machine, def *vm.Definition) error

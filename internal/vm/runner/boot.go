@@ -34,7 +34,7 @@ func carriedFiles(d *vm.Definition) map[string][]byte {
 	return files
 }
 
-// observed returns what home has recorded about the machine; nothing if home runs an older version.
+// observed returns what home has recorded about the machine; nothing if an earlier version stored the definition.
 func (b *builder) observed() *vm.Observed { return cmp.Or(b.def.Observed, &vm.Observed{}) }
 
 func (f *Fit) noteMissingState(o *vm.Observed) {

@@ -25,7 +25,7 @@ type builder struct {
 	Order
 	def         *vm.Definition
 	dir, socket string // of the machine at this host
-	nvramSize   int    // of the firmware variables, which def may be without; -1 if unknown
+	nvramSize   int    // of the firmware variables, which def may be without
 
 	Fit
 	name, uuid   string

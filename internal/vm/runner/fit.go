@@ -23,7 +23,7 @@ func (r *Runner) Fit(ctx context.Context, t Trial) (Fit, error) {
 	if t.Test {
 		o.Test, o.Network = "test", "test"
 	}
-	fit, err := r.backend.fit(ctx, o, &t.Definition, *cmp.Or(t.NVRAMSize, new(-1)))
+	fit, err := r.backend.fit(ctx, o, &t.Definition, t.NVRAMSize)
 	if err != nil {
 		return Fit{}, err
 	}

@@ -13,9 +13,6 @@ import (
 	"time"
 
 	"github.com/beevik/etree"
-
-	"github.com/redoubt-dr/redoubt/internal/vm"
-	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
 const (
@@ -45,12 +42,6 @@ func (m Mapping) dropping(name string) string {
 		}
 	}
 	return ""
-}
-
-// DropsEnlightenment reports whether the mapping takes an enlightenment from the machine.
-func (m Mapping) DropsEnlightenment(def *vm.Definition) bool {
-	doc, err := libvirt.ParseTree(def.XML)
-	return err == nil && slices.ContainsFunc(enabledEnlightenments(doc.Root()), func(e *etree.Element) bool { return m.dropping(enlightenmentName(e)) != "" })
 }
 
 // enabledEnlightenments lists each one after those that it depends on, as libvirt does within <hyperv>.

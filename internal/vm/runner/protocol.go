@@ -29,7 +29,7 @@ type Hello struct {
 	Addr  string   `json:"addr"`
 	Holds []string `json:"holds"` // Order.ID of its machines
 	// StaysUp promises another Hello, without StaysUp, before the daemon stops on purpose. The site
-	// can then tell a failure from a restart or an upgrade. Older runners never set it.
+	// can then tell a failure from a restart or an upgrade.
 	StaysUp bool `json:"stays_up,omitempty"`
 }
 
@@ -39,7 +39,7 @@ type Trial struct {
 	Definition vm.Definition `json:"definition"` // without its files
 	Mapping    Mapping       `json:"mapping"`
 	Test       bool          `json:"test"`
-	NVRAMSize  *int          `json:"nvram_size,omitempty"` // of Definition.NVRAM; nil from an older version
+	NVRAMSize  int           `json:"nvram_size"` // of Definition.NVRAM
 }
 
 // Fit answers a Trial.
@@ -51,9 +51,8 @@ type Fit struct {
 	LeftOut []string `json:"left_out"` // every difference from the domain at home
 	Free    int64    `json:"free"`     // bytes of memory that no running domain has
 	Needs   int64    `json:"needs"`    // of them
-	// AppliesAddressRules is false from an older runner, which would ignore them.
+	// These two are always true. A node of version 0.6.0 checks them.
 	AppliesAddressRules bool `json:"applies_address_rules,omitempty"`
-	// DropsEnlightenments is false from an older runner, which would ignore the mapping's hyperv keys.
 	DropsEnlightenments bool `json:"drops_enlightenments,omitempty"`
 }
 
@@ -63,7 +62,7 @@ type Order struct {
 	Start   int               `json:"start"` // it is started once for each value, from 1
 	Group   string            `json:"group"`
 	Node    string            `json:"node"`              // that has the disks, as NAME@HOST:PORT
-	Epoch   redoubt.Epoch     `json:"epoch,omitempty"`   // in which Node serves production; 0 for a test, and from older nodes
+	Epoch   redoubt.Epoch     `json:"epoch,omitempty"`   // in which Node serves production; 0 for a test
 	Exports map[string]string `json:"exports"`           // NBD names, by disk of the group
 	Test    string            `json:"test,omitempty"`    // the test failover; empty: production
 	Network string            `json:"network,omitempty"` // of the test
@@ -103,7 +102,8 @@ type Report struct {
 	// BootFailed comes with Booting, and says that the site need not wait for the time limit.
 	BootFailed bool `json:"boot_failed,omitempty"`
 
-	// HasAddressRules says that the domain passes address rules to the guest. An older runner never sets it.
+	// HasAddressRules says that the domain passes address rules to the guest.
+	// One that a runner defined before its upgrade from 0.4.0 or older does not.
 	HasAddressRules bool `json:"has_address_rules,omitempty"`
 	// MissingAddresses are those of Order.NewAddresses that the guest is known to lack.
 	MissingAddresses []string `json:"missing_addresses,omitempty"`

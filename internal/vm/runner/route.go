@@ -34,7 +34,7 @@ func (r *router) follow(o Order) bool {
 	switch {
 	case r.invalidate == nil:
 		r.route.valid, r.invalidate = context.WithCancel(context.Background())
-	case o.Epoch == 0 || r.route.epoch == 0: // The node was upgraded or downgraded, and its tunnels are still good.
+	case r.route.epoch == 0: // The order is for a test, or an earlier version has stored it. The tunnels are still good.
 	case o.Epoch < r.route.epoch:
 		return false
 	case o.Epoch > r.route.epoch:

@@ -178,11 +178,11 @@ const effects: Record<string, string> = {
 };
 
 function Protect({ host: inventory, machine }: { host: HostInventory; machine: InventoryMachine }) {
-  const { host, snapshotCapture } = inventory;
+  const { host } = inventory;
   const onlySnapshots = inventory.hypervisor === "proxmox";
   const { name, group } = machine;
   const [chosen, setChosen] = useState(onlySnapshots ? "snapshot" : "");
-  const capture = snapshotCapture ? machine.capture || chosen : "continuous";
+  const capture = machine.capture || chosen;
   const disks = machine.disks.filter((disk) => !disk.protected);
   const leftOut = (fields: FormData) =>
     disks.map(({ target }) => target).filter((target) => !fields.getAll("disk").includes(target));
@@ -229,7 +229,7 @@ function Protect({ host: inventory, machine }: { host: HostInventory; machine: I
       run={(fields) => protect(fields, false)}
       command={command}
     >
-      {snapshotCapture && !onlySnapshots && !group && (
+      {!onlySnapshots && !group && (
         <Select label="Capture" name="capture" options={captures} value={chosen} onChange={setChosen} />
       )}
       <p>{effects[capture]} A running machine keeps running.</p>

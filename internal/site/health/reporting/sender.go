@@ -28,7 +28,7 @@ const (
 // Interval returns the time between two assessments of so many groups. A large site must stay idle too.
 func Interval(groups int) time.Duration { return time.Duration(min(2+groups/100, 10)) * time.Second }
 
-// A Report has the reasons that one daemon finds by itself. Nodes of version 0.3.0 use the same JSON.
+// A Report has the reasons that one daemon finds by itself.
 type Report struct {
 	Own    []health.Reason        `json:",omitempty"` // those that concern no single group
 	Groups map[string]GroupReport `json:",omitempty"`
@@ -71,9 +71,6 @@ func (s *Sender) Run(ctx context.Context, site rpc.CallFunc, assess func() Repor
 		// A change is repeated until the site has seen it last.
 		if sent.Sub(changed) <= confirmAfter || now.Sub(sent) >= refreshEvery {
 			err := site(ctx, Method, all.withoutHealthy(), &struct{}{})
-			if errors.Is(err, redoubt.ErrNotFound) { // The nodes run an older version.
-				err = nil
-			}
 			if s.record(err); err == nil || errors.Is(err, redoubt.ErrDenied) {
 				sent = now
 			}

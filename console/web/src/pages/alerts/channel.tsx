@@ -87,7 +87,6 @@ export function AddChannel({ onSaved }: { onSaved: Saved }) {
 export function EditChannel({ channel, onSaved }: { channel: AlertChannel; onSaved: Saved }) {
   async function save(fields: FormData) {
     const r = request(fields, channel);
-    // The site refuses this too, but an older node would store the URL without the token.
     if (needsToken(r))
       throw new Error("The stored token is not sent to a new URL. Enter the token again, or choose to remove it.");
     onSaved(await api.putAlertChannel(r));
@@ -97,7 +96,6 @@ export function EditChannel({ channel, onSaved }: { channel: AlertChannel; onSav
       label="Edit"
       title={`Edit ${channel.name}`}
       submit="Save"
-      obstacle={!channel.settings && <p>This node has an older version, which cannot edit a channel. Upgrade it.</p>}
       run={save}
       command={(fields) => command(request(fields, channel))}
       commandNote={commandNote}

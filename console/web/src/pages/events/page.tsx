@@ -156,7 +156,7 @@ function Line({ event }: { event: Entry }) {
     <li>
       <Time at={time} />
       <details onToggle={({ currentTarget }) => setOpen(currentTarget.open)}>
-        <summary>{event.sentence ?? `${kind} ${action} ${object} ${text}` /* from an older node */}</summary>
+        <summary>{event.sentence}</summary>
         {open && (
           <div class="stack">
             <Hint text={hint} />

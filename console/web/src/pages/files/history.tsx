@@ -86,13 +86,6 @@ export function History({ group, path, until, deleted }: Props) {
               `${count(value.examined)} of ${count(value.points)} recovery points were examined, so a short-lived file may be missing. `}
             {!value.exact && "There were too many changes to follow each one: choose a later time to see more. "}
             {items.some(({ unsettled }) => unsettled) && "A version marked “changing” may be half written. "}
-            {!value.byContent &&
-              !deleted &&
-              "This node is too old to compare content: view a version before you restore it. "}
-            {!value.byContent &&
-              deleted &&
-              items.some(({ entry }) => entry.kind === "directory") &&
-              "A directory may have been emptied just before it was deleted: open it to check."}
           </p>
         </>
       )}

@@ -34,7 +34,7 @@ const titles: Record<string, string> = {
 
 const title = ({ name }: ChecklistItem) => titles[name] ?? sentence(name);
 
-/** Undefined until the node has answered. A node of an older version has no items. */
+/** Undefined until the node has answered. */
 export function useChecklist() {
   const { value, error } = useLoad((o) => api.diagnose({ checklist: true }, o), [], [changed.hosts.value, every(5)]);
   const known = useRef(value); // An open dialog outlasts a failed request.

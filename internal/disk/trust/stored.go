@@ -1,6 +1,6 @@
 package trust
 
-// Version 0.3.0 stores and sends one sentence for doubt and damage. This file converts it.
+// This file has the sentence that describes a Status, and reads what version 0.3.0 has stored.
 
 import (
 	"strings"
@@ -8,13 +8,14 @@ import (
 	"github.com/redoubt-dr/redoubt"
 )
 
-// Version 0.3.0 recognises damage, and finds its position, by these texts. They must not change.
+// These texts must not change. Version 0.3.0 stored only the sentence, in the journal and in the
+// catalog, and a node returns only the sentence to a host that has lost its own record.
 const (
 	damageStart  = "possible data damage: the disks, and recovery points and branches after "
 	damageMiddle = ", may be wrong even if the sites are equal: "
 )
 
-// String returns the sentence that users and version 0.3.0 get.
+// String returns the sentence that users get.
 func (s Status) String() string {
 	if s.State != Damaged {
 		return s.Cause
@@ -38,8 +39,8 @@ func (s Status) Or(sentence string) Status {
 	return Status{Damaged, after, cause}
 }
 
-// Released is what version 0.3.0 stored in the host's journal instead of a Group.
-type Released struct {
+// OldGroup is what version 0.3.0 stored in the host's journal instead of a Group.
+type OldGroup struct {
 	Suspicion  string           `json:"suspicion"`
 	Uncompared bool             `json:"uncompared"`
 	Doubted    []redoubt.DiskID `json:"doubted"`
@@ -47,7 +48,7 @@ type Released struct {
 }
 
 // Convert returns the trust in a group that has the given disks.
-func (r Released) Convert(disks []redoubt.DiskID) (g Group) {
+func (r OldGroup) Convert(disks []redoubt.DiskID) (g Group) {
 	g = g.Apply(Report{Event: PossibleChange, Cause: "an image was changed or found to differ before redoubtd was upgraded"}, r.Doubted...)
 	if r.Suspicion != "" {
 		event, suspected := SuspectedChange, r.Doubted
