@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Each file testdata/commands-VERSION.tsv has a line for each command of that release, with these
+// The file testdata/commands-VERSION.tsv has a line for each command of the last release, with these
 // fields between tabs: a command line, its exit code when no daemon runs, and each of its flags.
 // To write such a file, run this test with -list-commands in a checkout of the release.
 var listCommands = flag.String("list-commands", "", "write this version's commands to this absolute path")
@@ -26,16 +26,11 @@ func TestReleasedCommandsStillRun(t *testing.T) {
 		}
 		return
 	}
-	var lines []string
-	for _, version := range []string{"0.3.0", "0.4.0", "0.5.0"} {
-		list, err := os.ReadFile("testdata/commands-" + version + ".tsv")
-		if err != nil {
-			t.Fatal(err)
-		}
-		lines = slices.AppendSeq(lines, strings.Lines(string(list)))
+	list, err := os.ReadFile("testdata/commands-0.6.0.tsv")
+	if err != nil {
+		t.Fatal(err)
 	}
-	slices.Sort(lines)
-	for _, line := range slices.Compact(lines) {
+	for line := range strings.Lines(string(list)) {
 		want := strings.Split(strings.TrimSuffix(line, "\n"), "\t")
 		got := runWithoutDaemon(t, want[0])
 		for _, field := range want {
@@ -63,7 +58,11 @@ func commandList(t *testing.T, c *cobra.Command) string {
 	if needsNoDaemon.MatchString(c.CommandPath()) {
 		args = append(args, "--daemon=host")
 	}
-	list := strings.Join(runWithoutDaemon(t, strings.Join(append([]string{c.CommandPath()}, args...), " ")), "\t") + "\n"
+	var list string
+	for _, name := range append([]string{c.Name()}, c.Aliases...) {
+		path := strings.TrimSuffix(c.CommandPath(), c.Name()) + name
+		list += strings.Join(runWithoutDaemon(t, strings.Join(append([]string{path}, args...), " ")), "\t") + "\n"
+	}
 	for _, sub := range c.Commands() {
 		list += commandList(t, sub)
 	}

@@ -249,7 +249,7 @@ func (s *assessor) healing(id redoubt.GroupID) []health.Reason {
 	if standing, _ := s.target.Store.Verified(&g); standing.CannotHeal != "" { // The node's health reports a document that cannot be read.
 		return []health.Reason{health.CannotHeal.For(id, standing.CannotHeal)}
 	}
-	return []health.Reason{health.Healing.For(id, g.Writer)}
+	return []health.Reason{health.Healing.New(g.Writer)}
 }
 
 // noNewPoints reports a group whose newest recovery point is not its last stored write.

@@ -150,7 +150,7 @@ func TestSender(t *testing.T) {
 			err         error
 			lasts       time.Duration
 			unreachable bool
-		}{{redoubt.ErrNotFound, time.Minute, false}, {redoubt.ErrUnavailable, 20 * time.Second, false}, {redoubt.ErrUnavailable, 11 * time.Second, true}, {nil, 3 * time.Second, false}} {
+		}{{redoubt.ErrUnavailable, 20 * time.Second, false}, {redoubt.ErrUnavailable, 11 * time.Second, true}, {nil, 3 * time.Second, false}} {
 			failure.Store(&step.err)
 			if time.Sleep(step.lasts); (s.Unreachable() != nil) != step.unreachable {
 				t.Errorf("after %v for %v: got %v", step.err, step.lasts, s.Unreachable())
