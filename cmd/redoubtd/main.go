@@ -107,11 +107,16 @@ func run() int {
 		return exitUsage
 	}
 	if *check {
+		running := runningStatus(cfg.AdminSocket())
+		if err := checkRunningVersion(cfg.AdminSocket(), running); err != nil {
+			complain(err)
+			return exitUsage
+		}
 		warning, keyErr := daemon.CheckKey(cfg)
 		if warning != "" {
 			fmt.Fprintln(journald.Stderr(slog.LevelWarn), "warning:", warning)
 		}
-		if err := errors.Join(daemon.CheckCertificate(cfg, time.Now()), keyErr, checkScripts(cfg), checkGroups(cfg)); err != nil {
+		if err := errors.Join(daemon.CheckCertificate(cfg, time.Now()), keyErr, checkScripts(cfg), checkGroups(cfg, running)); err != nil {
 			complain(err)
 			return exitUsage
 		}

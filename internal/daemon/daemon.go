@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/internal/base/handover"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
+	"github.com/redoubt-dr/redoubt/internal/base/oldpeer"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
@@ -42,6 +43,7 @@ type node struct {
 	virt    hypervisor.Hypervisor
 	cred    *pki.Credentials
 	mux     *netmux.Mux
+	screen  *oldpeer.Screen
 	tunnels tunnels
 	log     *slog.Logger
 	started time.Time
@@ -104,6 +106,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 	if netmux.Absent(port.Addr()) {
 		log.Warn("the listen address is not assigned to this machine yet; connections will work once it is", "listen", cfg.Listen)
 	}
+	finder := n.screenPeers(port.Addr())
 	n.mux = netmux.Serve(port, n.cred, log, netmux.Limits{})
 	var undo cleanup
 	defer context.AfterFunc(n.online, n.disconnect)()
@@ -116,6 +119,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 		undo.add(n.folders.Close)
 	}
 	undo.add(n.mux.Close)
+	undo.add(n.screen.Close)
 	n.openAgent(&undo)
 	n.openTunnels(&undo)
 
@@ -137,6 +141,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 			return err
 		}
 		undo.add(tgt.close)
+		finder.target.Store(tgt)
 		sinks.forward, compared.store = tgt.store.Sink(), tgt.store.Comparisons()
 	}
 	if err := n.openRelay(&undo); err != nil {
@@ -298,7 +303,7 @@ func newService(n *node, src *sourceRole, tgt *targetRole) *service.Service {
 	s := service.New(service.Node{
 		Config: n.cfg, Groups: n.groups, Member: n.member, Shares: n.shares, Relay: n.relay, Events: n.events,
 		Name: n.cfg.Name, Roles: n.cfg.Roles(), Advertise: n.cfg.Advertise, Scripts: n.cfg.Scripts,
-		Started: n.started, Credentials: n.cred, Dial: n.machine.Dial, SiteWays: n.tunnels.source.SiteWays, Problems: n.machine.Problems, Logger: n.log,
+		Started: n.started, Credentials: n.cred, Screen: n.screen, Dial: n.machine.Dial, SiteWays: n.tunnels.source.SiteWays, Problems: n.machine.Problems, Logger: n.log,
 	}, host, t)
 	if src != nil {
 		s.FollowPolicies(src.policies)

@@ -13,7 +13,7 @@ import (
 var checkOfCode = map[string]string{
 	"certificate": Certificates, "open-key": Certificates,
 	"clock": Clocks, "times": Clocks, "retention-clock": Clocks,
-	"host-unreachable": Ports, "no-room": Space,
+	"host-unreachable": Ports, "no-room": Space, "old-peer": Versions,
 }
 
 // FromStatus returns the reasons of the health of a daemon, its groups and its relays.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -63,12 +62,7 @@ func NodesOf(cred *pki.Credentials, addrs []string) (out []Node) {
 
 // node checks the connections to and from one node, and compares clocks and versions with it.
 func (c *Computer) node(ctx context.Context, n Node) Findings {
-	var connected atomic.Bool
-	pool := rpc.NewPool(func(ctx context.Context, addr string) (net.Conn, error) {
-		conn, err := c.Dial(ctx, addr)
-		connected.Store(err == nil)
-		return conn, err
-	})
+	pool := rpc.NewPool(c.Dial)
 	defer pool.Close()
 	site := &rpc.Any{Pool: pool, Addrs: func() []string { return []string{n.Addr} }, Patience: helloLimit + dialBackLimit}
 
@@ -83,8 +77,8 @@ func (c *Computer) node(ctx context.Context, n Node) Findings {
 	switch {
 	case err == nil:
 		out = slices.Concat(compareClocks(h, asked, answered), CompareVersions("node "+h.Name, h.Version))
-	case connected.Load() && (errors.Is(err, redoubt.ErrNotFound) || errors.Is(err, redoubt.ErrDenied)): // It does not know the method.
-		out = Found(Versions, Warning, "the node at "+addr+" runs an older version, so its clock was not checked", upgradeFix)
+	case errors.Is(err, version.ErrTooOld):
+		return Failed(Versions, Problem, err, upgradeFix)
 	case n.Former:
 		return Found(Ports, Note, "the configuration lists "+addr+", which does not respond and is not a node of the site", "remove the address from redoubtd.yaml")
 	default:
@@ -140,7 +134,7 @@ func compareClocks(h hello, asked, answered time.Time) Findings {
 		"synchronise both clocks with NTP: run timedatectl set-ntp true on each computer, and check with timedatectl")
 }
 
-const upgradeFix = "different versions work together during an upgrade; to finish it, see docs/guides/upgrade.md"
+const upgradeFix = "finish this upgrade before you begin the next one; see docs/guides/upgrade.md"
 
 // CompareVersions compares the version of another program with that of this one.
 func CompareVersions(who, theirs string) Findings {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/version"
 )
 
 // clusterName is the ALPN name by which a node that connects says of which cluster
@@ -18,18 +19,23 @@ func amongNodes(proto string) bool {
 	return proto == ProtoRaft || proto == ProtoPeer || proto == ProtoNBD
 }
 
+// releaseName is the ALPN name by which a client states its release. Like clusterName, it is never chosen.
+const releaseName = "redoubt-release/"
+
 // offer returns the ALPN names for a connection of this protocol.
 func offer(proto, cluster string) []string {
-	if cluster == "" || !amongNodes(proto) {
-		return []string{proto}
+	names := []string{proto, releaseName + version.Current().String()}
+	if cluster != "" && amongNodes(proto) {
+		names = append(names, clusterName+cluster)
 	}
-	return []string{proto, clusterName + cluster}
+	return names
 }
 
 // heard is what a client says in the handshake, and so under its signature.
 type heard struct {
 	cluster string   // of which it is; "": it does not say
 	protos  []string // that it would speak; none: any
+	release version.Release
 }
 
 // hear has cfg tell what the client says.
@@ -40,6 +46,9 @@ func hear(cfg *tls.Config, said *heard) {
 		for _, p := range h.SupportedProtos {
 			if id, ok := strings.CutPrefix(p, clusterName); ok {
 				said.cluster = id
+			}
+			if release, ok := strings.CutPrefix(p, releaseName); ok {
+				said.release = version.Parse(release)
 			}
 		}
 		return next(h)
@@ -59,8 +68,7 @@ func (m *Mux) SetCluster(id string) {
 	}
 }
 
-// sameCluster refuses a node of another cluster. One that names none is new, or of
-// a version that knows of none.
+// sameCluster refuses a node of another cluster. One that names none is new.
 func (m *Mux) sameCluster(t *trackedConn, proto, theirs string) error {
 	if theirs == "" || !amongNodes(proto) {
 		return nil

@@ -68,22 +68,30 @@ func (way Way) Dial(ctx context.Context, addr, proto string, cred *pki.Credentia
 		raw.Close()
 		return nil, late(pki.Explain(err))
 	}
-	peer, err := pki.PeerIdentity(tc.ConnectionState())
+	contact := pki.Contact{Remote: raw.RemoteAddr(), Close: func() { raw.Close() },
+		Redial: func(ctx context.Context) (net.Conn, error) { return way(ctx, host) }}
+	contact.Peer, err = pki.PeerIdentity(tc.ConnectionState())
 	if err == nil {
-		err = meant(name, peer)
+		err = meant(name, contact.Peer)
 	}
 	if err == nil {
-		err = readGreeting(tc, addr)
+		contact.Release, err = readGreeting(tc, addr)
 	}
 	if err == nil && !stop() {
 		err = ctx.Err()
+	}
+	var unscreen func()
+	if err == nil {
+		contact.Key = pki.KeyOf(tc.ConnectionState().PeerCertificates[0])
+		unscreen, err = cred.Screen(ctx, contact)
 	}
 	if err != nil {
 		raw.Close()
 		return nil, late(err)
 	}
 	tune(raw, patience(proto))
-	c := &Conn{Conn: tc, peer: peer, proto: proto, below: below}
-	c.release = cred.Guard(tc.ConnectionState(), func(error) { raw.Close() }) // whoever uses it connects anew, and hears why not
+	c := &Conn{Conn: tc, peer: contact.Peer, proto: proto, below: below}
+	unguard := cred.Guard(tc.ConnectionState(), func(error) { raw.Close() }) // whoever uses it connects anew, and hears why not
+	c.release = func() { unguard(); unscreen() }
 	return c, nil
 }

@@ -9,6 +9,8 @@
 //     server has looked at its certificate, so a refused client would only see "connection
 //     reset". The redoubt-* protocols begin with one frame of the acceptor: welcome, or
 //     the reason.
+//   - The client states its release as a further ALPN name, and the acceptor in its welcome.
+//     Both ends pass the peer's release to their pki.Screen, which may refuse it.
 //   - Unauthenticated connections, whose handshake is not over, have a separate limit
 //     (1024; one more ends the oldest), so they shut out no peer. Peers have 4096, and one
 //     identity a quarter of them, so a stolen certificate does not either.

@@ -1,6 +1,7 @@
 package netmux
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -231,6 +232,10 @@ func (m *Mux) handshake(t *trackedConn) {
 	}
 	if err != nil {
 		complain("refused a connection from a peer", err)
+	} else if !admin { // The screen logs its own refusals.
+		err = m.screen(t, pki.Contact{Peer: peer, Key: pki.KeyOf(state.PeerCertificates[0]), Release: said.release})
+	}
+	if err != nil {
 		if !admin {
 			_ = sendGreeting(tc, err)
 			_ = tc.CloseWrite()
@@ -270,6 +275,16 @@ func hangUpIfEarly(cfg *tls.Config, offered []string, c net.Conn) {
 	}
 }
 
+// screen applies the credentials' pki.Screen to an accepted connection.
+func (m *Mux) screen(t *trackedConn, c pki.Contact) error {
+	c.Remote, c.Close = t.RemoteAddr(), func() { t.Close() }
+	release, err := m.cred.Screen(context.Background(), c)
+	if err == nil {
+		m.releaseOnClose(t, release)
+	}
+	return err
+}
+
 // guard ends the connection when its peer would not get in any more.
 func (m *Mux) guard(t *trackedConn, state tls.ConnectionState, peer pki.Identity) {
 	release := m.cred.Guard(state, func(why error) {
@@ -278,13 +293,18 @@ func (m *Mux) guard(t *trackedConn, state tls.ConnectionState, peer pki.Identity
 		}
 		t.Close()
 	})
+	m.releaseOnClose(t, release)
+}
+
+// releaseOnClose has release called when t is closed, or now if it is closed already.
+func (m *Mux) releaseOnClose(t *trackedConn, release func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if _, open := m.open[t]; !open {
 		release()
 		return
 	}
-	t.release = release
+	t.releases = append(t.releases, release)
 }
 
 func isAdmin(proto string) bool { return proto == "" || proto == alpnH2 || proto == alpnHTTP1 }

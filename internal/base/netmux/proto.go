@@ -38,7 +38,7 @@ type Conn struct {
 	proto string
 	below *batch
 
-	release func() // of the guard; nil at the accepting side, whose port keeps it
+	release func() // of the guard and the screen; nil at the accepting side, whose port keeps it
 }
 
 // Close implements net.Conn.

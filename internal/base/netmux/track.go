@@ -26,8 +26,8 @@ type trackedConn struct {
 	place Place         // in the lobby; under m.mu
 	peer  *pki.Identity // nil: not admitted; under m.mu
 
-	release func() // of the guard; set before the connection is handed on
-	cluster string // that it says to be of, among nodes; under m.mu
+	releases []func() // of the screen and the guard; under m.mu
+	cluster  string   // that it says to be of, among nodes; under m.mu
 }
 
 // track gives c a place in the lobby, and counts its handshake in m.wg.
@@ -97,8 +97,8 @@ func (t *trackedConn) Close() error {
 	t.m.mu.Lock()
 	defer t.m.mu.Unlock()
 	t.m.forget(t)
-	if t.release != nil {
-		t.release()
+	for _, release := range t.releases {
+		release()
 	}
 	return err
 }

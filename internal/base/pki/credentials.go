@@ -33,6 +33,7 @@ type Credentials struct {
 	trust   atomic.Pointer[Trust]
 	guarded guarded
 	cluster atomic.Pointer[string]
+	screen  atomic.Pointer[Screen]
 }
 
 // material is what one reading of the folder gave. It does not change.

@@ -51,7 +51,8 @@ func (s *diagnosis) Diagnose(ctx context.Context, r *adminv1.DiagnoseRequest) (*
 	if s.target != nil {
 		checks = append(checks, doctor.Check{Name: doctor.Tools, Subject: "libguestfs", Run: guestfsFindings},
 			doctor.Check{Name: doctor.Setup, Subject: "the site's checklist", Run: s.target.checklist},
-			doctor.Check{Name: doctor.Encryption, Subject: "the node's key file", Run: s.keyFileFindings})
+			doctor.Check{Name: doctor.Encryption, Subject: "the node's key file", Run: s.keyFileFindings},
+			doctor.Check{Name: doctor.Versions, Subject: "the versions of the other daemons", Run: s.leftBehind})
 	}
 	own := s.runner.Run(ctx, checks...)
 	return &adminv1.DiagnoseResponse{Findings: slices.Concat(own.On(s.node.Name), <-others).Merged()}, ctx.Err()

@@ -103,7 +103,7 @@ func (s *assessor) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 			}
 		}
 	}
-	site.Others = healthpb.Messages(slices.Concat(others, s.exhausted(), s.waitingHere(), s.simulated(""))...)
+	site.Others = healthpb.Messages(slices.Concat(others, s.refusedPeers(), s.exhausted(), s.waitingHere(), s.simulated(""))...)
 	return s.held.adviseOnHealth(admin.SiteHealth(site), "")
 }
 

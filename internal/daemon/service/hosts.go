@@ -20,6 +20,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/base/version"
 	"github.com/redoubt-dr/redoubt/internal/install/enrol"
 	"github.com/redoubt-dr/redoubt/internal/site/document"
 )
@@ -158,7 +159,7 @@ func (p *peers) connectWithin(ctx context.Context, m member, limit time.Duration
 	defer cancel()
 	if err := p.probe(limited, m.Identity, m.addr); err != nil {
 		hint := "check that redoubtd is running on " + m.Name + "; if it is, " + admin.FirewallHint(m.Name, m.addr)
-		if errors.Is(err, redoubt.ErrDenied) {
+		if errors.Is(err, redoubt.ErrDenied) || errors.Is(err, version.ErrTooOld) {
 			hint = cmp.Or(redoubt.Hint(err), hint)
 		}
 		return nil, &redoubt.Error{Op: "connect to", Object: m.Name, Hint: hint,

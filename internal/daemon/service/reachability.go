@@ -19,6 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/base/version"
 	"github.com/redoubt-dr/redoubt/internal/site/health"
 )
 
@@ -83,7 +84,7 @@ func (p *peers) probeSource(ctx context.Context, g catalog.Group) error {
 // unreachableHost describes a failed probe of a host that runs.
 func unreachableHost(node, host, addr string, err error) health.Reason {
 	t := health.HostUnreachable.New(node, host, err).WithHint(admin.FirewallHint(host, addr))
-	if hint := redoubt.Hint(err); hint != "" && errors.Is(err, redoubt.ErrDenied) {
+	if hint := redoubt.Hint(err); hint != "" && (errors.Is(err, redoubt.ErrDenied) || errors.Is(err, version.ErrTooOld)) {
 		t.Hint = hint
 	}
 	return t

@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/archive/archiver"
 	"github.com/redoubt-dr/redoubt/internal/archive/sitesettings"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
+	"github.com/redoubt-dr/redoubt/internal/base/oldpeer"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	registry "github.com/redoubt-dr/redoubt/internal/daemon/groups"
 	"github.com/redoubt-dr/redoubt/internal/install/enrol"
@@ -47,6 +48,7 @@ type Node struct {
 	Scripts     string // folder of the scripts of recovery plans, empty if there is none
 	Started     time.Time
 	Credentials *pki.Credentials // for calls to other nodes
+	Screen      *oldpeer.Screen  // may be nil
 	Dial        netmux.Way       // to other nodes; nil means plain TCP
 	Logger      *slog.Logger
 

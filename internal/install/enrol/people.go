@@ -56,7 +56,7 @@ func (b *book) endTokensOf(id pki.Identity) {
 	}
 	for _, g := range all(b, tokenTable) {
 		theirs := g.By == id.String() || g.Role == id.Role && g.Name == id.Name
-		if theirs && g.usable(b.now) && !b.changed(tokenTable.Kind, g.ID()) {
+		if theirs && g.Usable(b.now) && !b.changed(tokenTable.Kind, g.ID()) {
 			put(b, tokenTable, g.ID(), nil)
 			b.endedTokens++
 		}

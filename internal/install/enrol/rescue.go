@@ -89,7 +89,7 @@ func (b *book) endRescues(id pki.Identity) {
 	}
 	delete(b.site.Rescuers, id.String())
 	for _, g := range all(b, tokenTable) {
-		if g.Role == RoleRescue && g.Name == id.Name && g.usable(b.now) {
+		if g.Role == RoleRescue && g.Name == id.Name && g.Usable(b.now) {
 			put(b, tokenTable, g.ID(), nil)
 			b.endedTokens++
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/version"
 )
 
 // Token is what a host needs to join.
@@ -84,12 +85,14 @@ type Grant struct {
 	LastUsed time.Time         `json:"last_used,omitzero"`
 	Ends     time.Time         `json:"ends"`
 	By       string            `json:"by"`
+	Release  string            `json:"release,omitempty"` // of the node that created it; empty up to 0.6.0
 }
 
 // ID names the token in lists.
 func (g Grant) ID() string { return g.Hash[:12] }
 
-func (g Grant) usable(now time.Time) bool { return g.Used < g.Uses && !now.After(g.Ends) }
+// Usable reports whether the token is neither used up nor expired.
+func (g Grant) Usable(now time.Time) bool { return g.Used < g.Uses && !now.After(g.Ends) }
 
 func hashSecret(secret string) string {
 	sum := sha256.Sum256([]byte(secret))
@@ -117,7 +120,7 @@ func (r *Registrar) CreateToken(ctx context.Context, g Grant, life time.Duration
 		return Token{}, g, refuse(op, "", redoubt.ErrInvalid, "", "a token must expire within a year and allow 1 to %d uses; a token created with --name allows only one use", maxUses)
 	}
 	token, random := Token{Role: g.Role}, rand.Text()[:secretLen-checksumLen]
-	g.Used, g.Ends = 0, r.cred.Now().Add(life)
+	g.Used, g.Ends, g.Release = 0, r.cred.Now().Add(life), version.Current().String()
 	err := r.amend(ctx, func(b *book) error {
 		s, err := r.signer(b.site.Trust)
 		if err != nil {
@@ -160,7 +163,7 @@ func (b *book) pruneTokens() (usable int) {
 	remembered := 0
 	for _, g := range tokens {
 		switch {
-		case g.usable(b.now):
+		case g.Usable(b.now):
 			usable++
 		case remembered < maxTokens && b.now.Sub(g.Ends) <= keepEnded:
 			remembered++

@@ -329,6 +329,8 @@ var (
 		"wait a few seconds, and stop no other node meanwhile; if this continues, check the network between the nodes")
 	NodeFailed = define("node-failed", Rising, "docs/guides/nodes.md",
 		"node {node} cannot store shards: {error}", "")
+	OldPeer = define("old-peer", Warning, "docs/guides/upgrade.md",
+		"{peer} is refused, because it runs {version}; it needs at least version {oldest}", "")
 	Exhausted = define("exhausted", Warning, "docs/reference/limits.md",
 		"redoubtd on {name} cannot open files or connections: {error}", "")
 	NodeExhausted = Exhausted.variant(Warning,

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
@@ -69,6 +70,12 @@ func (d *Dispatcher) Runners() (names []string) {
 		}
 	}
 	return names
+}
+
+// RunnerAddress returns the address that a runner has registered, or "" if it has none.
+func RunnerAddress(c *catalog.Catalog, name string) string {
+	h, _ := hosts.Value(c, name) // the site's health reports one that cannot be read
+	return h.Addr
 }
 
 func noRunner(name string) error {
