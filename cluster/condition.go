@@ -5,8 +5,8 @@ package cluster
 // Answering needs only memory.
 //
 // Every judgement compares nodes with each other. When all of them are busy or slow, none is better
-// than another, and nothing moves. A node without a recent report, such as one of an older version,
-// is neither better nor worse than any other.
+// than another, and nothing moves. A node without a recent report is
+// neither better nor worse than any other.
 
 import (
 	"cmp"

@@ -17,13 +17,13 @@ import (
 )
 
 // fingerprintField returns where a request carries the fingerprint of its previous entry. Raft has
-// deprecated that field and ignores it, so older nodes do too.
+// deprecated that field and ignores it.
 func fingerprintField(req *raft.AppendEntriesRequest) *[]byte {
 	//lint:ignore SA1019 it is used because Raft no longer reads it
 	return &req.Leader //nolint:staticcheck // as above
 }
 
-// fingerprintPrefix tells a fingerprint from the address that older nodes send in its place.
+// fingerprintPrefix tells a fingerprint from the address that Raft puts in its place.
 // It must change whenever fingerprint does, so that nodes ignore each other's during an upgrade.
 const fingerprintPrefix = "\x00v2"
 

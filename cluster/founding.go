@@ -127,16 +127,7 @@ func (n *Node) askFounders() []founder {
 	for i := range out {
 		wg.Go(func() {
 			f := &out[i]
-			addr := netmux.At(f.Peer.ID, f.Peer.Addr)
-			if f.greeting, f.err = n.greet(n.ctx, addr); !errors.Is(f.err, redoubt.ErrNotFound) {
-				return
-			}
-			switch n.askKnown(addr) { // one of an older version
-			case member:
-				f.You, f.err = standsMember, nil
-			case stranger:
-				f.You, f.err = standsStranger, nil
-			}
+			f.greeting, f.err = n.greet(n.ctx, netmux.At(f.Peer.ID, f.Peer.Addr))
 		})
 	}
 	wg.Wait()
@@ -154,7 +145,7 @@ func mayFound(me greeting, others []founder) (id string, waits []string, err err
 	for _, f := range others {
 		switch {
 		case errors.Is(f.err, redoubt.ErrNotFound):
-			waits = append(waits, fmt.Sprintf("node %s is starting, or runs an older version", f.Peer.ID))
+			waits = append(waits, fmt.Sprintf("node %s is starting", f.Peer.ID))
 		case f.err != nil:
 			waits = append(waits, fmt.Sprintf("node %s does not answer (%v)", f.Peer.ID, f.err))
 		case f.You == standsMember:

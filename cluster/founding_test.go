@@ -149,7 +149,7 @@ func TestMayFound(t *testing.T) {
 		return founder{Peer: Peer{ID: redoubt.NodeID(id), Addr: id + ":1"}, greeting: greeting{ID: redoubt.NodeID(id), Instance: "i-" + id, Last: last, You: you}}
 	}
 	me := greeting{ID: "n1", Instance: "i-n1"}
-	silent, older := founder{Peer: Peer{ID: "n3"}, err: redoubt.ErrUnavailable}, founder{Peer: Peer{ID: "n3"}, err: redoubt.ErrNotFound}
+	silent, starting := founder{Peer: Peer{ID: "n3"}, err: redoubt.ErrUnavailable}, founder{Peer: Peer{ID: "n3"}, err: redoubt.ErrNotFound}
 	two := []founder{answer("n2", 0, ""), answer("n3", 0, "")}
 	id := clusterOf(me, two)
 	of := func(f founder, cluster string) founder { f.Cluster = cluster; return f }
@@ -163,7 +163,7 @@ func TestMayFound(t *testing.T) {
 		"all are empty":                 {two, id, 0, nil},
 		"one is ahead":                  {[]founder{of(answer("n2", 1, ""), id), two[1]}, id, 0, nil},
 		"one is away":                   {[]founder{two[0], silent}, "", 1, nil},
-		"one is old":                    {[]founder{two[0], older}, "", 1, nil},
+		"one is starting":               {[]founder{two[0], starting}, "", 1, nil},
 		"one has a log, most have none": {[]founder{answer("n2", 50, ""), two[1]}, "", 0, redoubt.ErrExists},
 		"most have a log":               {[]founder{answer("n2", 50, ""), answer("n3", 50, "")}, "", 1, nil},
 		"it has been here":              {[]founder{answer("n2", 50, standsMember), silent}, "", 0, redoubt.ErrExists},

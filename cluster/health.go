@@ -31,7 +31,7 @@ type contact struct {
 
 	since     time.Time  // the first answer after the last silence of linkGap
 	first     uint64     // the node's catalog index in that answer
-	condition *condition // nil for an older version
+	condition *condition // nil if the answer had none
 }
 
 func newHealth(now func() time.Time) *health {

@@ -16,8 +16,8 @@ import (
 
 // The identity of a cluster is random. Founders make it (see clusterOf), and each node keeps
 // it beside its log. The leader puts it into the catalog, from which newcomers learn it,
-// when every member knows what it is: so a cluster that was founded without one, by
-// an older version, gets it when the last of its nodes is upgraded.
+// when every member has said which one it has. A cluster that version 0.1.0 founded without
+// one gets it then.
 
 // setCluster notes who the cluster is; from now on nodes of another one are refused.
 func (n *Node) setCluster(id string) {
@@ -57,9 +57,9 @@ func (n *Node) nameDuty() {
 	}
 }
 
-// awaitName returns nil once the catalog has the cluster's identity, which shows that no node is too old
-// for the commands of catalog.Waits. A node that has just started lacks it until it has caught up, and
-// a new cluster until its first leader has run nameDuty.
+// awaitName returns nil once the catalog has the cluster's identity. Documents wait for it, because keys,
+// alerts and archives refer to it. A node that has just started lacks it until it has caught up, and a new
+// cluster until its first leader has run nameDuty.
 func (n *Node) awaitName(ctx context.Context) error {
 	if n.catalog.Cluster() != "" {
 		return nil
@@ -74,14 +74,11 @@ func (n *Node) awaitName(ctx context.Context) error {
 		if n.catalog.Cluster() != "" {
 			return nil
 		}
-		foundedWithIdentity := n.clusterID() != ""
-		if !foundedWithIdentity || ctx.Err() != nil {
-			return fail("check the versions of the nodes", "", fmt.Errorf("some nodes may run an older version that does not support the command: %w", redoubt.ErrUnavailable),
-				"upgrade all secondary nodes, and start or remove the nodes that are down")
-		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
+			return fail("wait for the cluster ID", "", fmt.Errorf("the ID is assigned only while all nodes respond: %w", redoubt.ErrUnavailable),
+				"start or remove the nodes that are down")
 		}
 	}
 }
@@ -105,8 +102,7 @@ func (n *Node) noteCluster(id string) {
 	n.setCluster(id)
 }
 
-// nameCluster proposes an identity, if all that have a part in the log are there and know
-// of identities: an older version would end at the command.
+// nameCluster proposes an identity, if all members respond. Any of them may have it already.
 func (n *Node) nameCluster() error {
 	addrs, err := n.otherMembers()
 	if err != nil {

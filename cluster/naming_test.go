@@ -14,7 +14,7 @@ import (
 )
 
 // A cluster that an older version founded has no identity. It gets one while it runs,
-// when all of its nodes are there and know what it is, and keeps it.
+// when all of its nodes are there, and keeps it.
 func TestOlderClusterGetsAnIdentity(t *testing.T) {
 	s := newFounders(t, 3, quick())
 	var c raft.Configuration
@@ -39,10 +39,12 @@ func TestOlderClusterGetsAnIdentity(t *testing.T) {
 	}
 	s.propose(s.leader(), catalog.InviteNode{ID: "n9"})
 	if v, err := readIdentity(two[0].dir); err != nil || v.Version != 1 || two[0].node.Catalog().Cluster() != "" {
-		t.Fatalf("the third could be of an older version: %+v, %v", v, err)
+		t.Fatalf("the third could have an identity: %+v, %v", v, err)
 	}
-	if _, err := two[0].node.Propose(t.Context(), catalog.ForgetGroup{Group: "g"}); !errors.Is(err, redoubt.ErrUnavailable) {
-		t.Errorf("a command that it would end at: %v", err)
+	s.propose(s.leader(), catalog.ForgetGroup{Group: "g"})
+	document := catalog.PutDocuments{Documents: []catalog.Document{{Kind: "k", Name: "n", Body: []byte("1")}}}
+	if _, err := two[0].node.Propose(t.Context(), document); !errors.Is(err, redoubt.ErrUnavailable) {
+		t.Errorf("a document without the identity: %v", err)
 	}
 	late.open()
 	for _, h := range s.nodes {
@@ -51,7 +53,6 @@ func TestOlderClusterGetsAnIdentity(t *testing.T) {
 			t.Errorf("%s: %+v, %v", h, v, err)
 		}
 	}
-	s.propose(s.leader(), catalog.ForgetGroup{Group: "g"})
 	late.kill()
 	late.start()
 	if late.node.clusterID() == "" {
@@ -59,13 +60,15 @@ func TestOlderClusterGetsAnIdentity(t *testing.T) {
 	}
 }
 
-// A new cluster has no older nodes, so a command waits for its identity instead of failing.
-func TestNewClusterAcceptsCommandsAtOnce(t *testing.T) {
+func TestDocumentsWaitForTheIdentity(t *testing.T) {
 	times := quick()
 	times.Attempt = time.Minute
 	h := newFounders(t, 1, times).nodes[0]
 	h.open()
-	if _, err := h.node.Propose(t.Context(), catalog.ForgetGroup{Group: "g"}); errors.Is(err, redoubt.ErrUnavailable) {
-		t.Error(err)
+	noErr(t, h.node.Amend(t.Context(), func(c *catalog.Catalog) ([]catalog.Document, error) {
+		return commandSetTable.Put(c, commandSetName, new(1))
+	}))
+	if h.node.Catalog().Cluster() == "" {
+		t.Error("a document was stored before the identity")
 	}
 }

@@ -46,7 +46,7 @@ func (n *Node) Remove(ctx context.Context, id redoubt.NodeID, force bool) error 
 // Abandon is a forced Remove that also gives up the recovery points on branches that need the node.
 func (n *Node) Abandon(ctx context.Context, id redoubt.NodeID) error {
 	if n.catalog.LostWithout(id, n.Alive) == 0 {
-		return n.Remove(ctx, id, true) // Older nodes know this command too.
+		return n.Remove(ctx, id, true)
 	}
 	if err := n.mayRemove(ctx, id, true, true); err != nil {
 		return err
@@ -59,7 +59,7 @@ func (n *Node) Abandon(ctx context.Context, id redoubt.NodeID) error {
 // other nodes cannot rebuild. The parts of those segments that the others have stay readable.
 func (n *Node) AbandonSegments(ctx context.Context, id redoubt.NodeID, limit uint64) error {
 	if n.catalog.LostWithout(id, n.Alive) == 0 {
-		return n.Remove(ctx, id, true) // Older nodes know this command too.
+		return n.Remove(ctx, id, true)
 	}
 	if err := n.mayAbandonSegments(ctx, id); err != nil {
 		return err

@@ -32,12 +32,12 @@ func (n *Node) Propose(ctx context.Context, cmd catalog.Command) (any, error) {
 	if err := effect.Permit(ctx, true); err != nil {
 		return nil, err
 	}
-	if catalog.Waits(cmd) {
+	if _, isDocument := cmd.(catalog.PutDocuments); isDocument {
 		if err := n.awaitName(ctx); err != nil {
 			return nil, fail("submit the catalog command", catalog.Name(cmd), err, "")
 		}
 	}
-	if err := n.RequireSupport(ctx, cmd); err != nil {
+	if err := n.requireCommandSet(ctx, catalog.CommandSet(cmd)); err != nil {
 		return nil, fail("submit the catalog command", catalog.Name(cmd), err, "upgrade all secondary nodes, and start or remove the nodes that are down")
 	}
 	serial, floor, err := n.session.begin(ctx)

@@ -24,17 +24,14 @@ func recordedCommandSet(c *catalog.Catalog) int {
 	return set
 }
 
-// requireCommandSet fails unless all members have the command set, apart from those in except.
-func (n *Node) requireCommandSet(ctx context.Context, set int, except ...redoubt.NodeID) error {
+// requireCommandSet fails unless all members have the command set.
+func (n *Node) requireCommandSet(ctx context.Context, set int) error {
 	if set == 0 || recordedCommandSet(n.catalog) >= set {
 		return nil
 	}
 	addrs, err := n.otherMembers()
 	if err != nil {
 		return err
-	}
-	for _, id := range except {
-		delete(addrs, id)
 	}
 	for id, addr := range addrs {
 		g, err := n.greet(ctx, netmux.At(id, addr))
@@ -49,7 +46,7 @@ func (n *Node) requireCommandSet(ctx context.Context, set int, except ...redoubt
 }
 
 // refuseOlderNewcomer keeps a node out of a cluster whose members have all been upgraded beyond its
-// version. It would stop at the first newer command, and store the data of an encrypted site unencrypted.
+// version. It would stop at the first newer command.
 func (n *Node) refuseOlderNewcomer(ctx context.Context, node catalog.NodeInfo) error {
 	set := recordedCommandSet(n.catalog)
 	if m, ok := n.catalog.Node(node.ID); !ok || m.State != catalog.NodeInvited || set == 0 {
@@ -60,28 +57,6 @@ func (n *Node) refuseOlderNewcomer(ctx context.Context, node catalog.NodeInfo) e
 			"install the version of Redoubt that the other nodes run, and start the node again")
 	}
 	return nil
-}
-
-// captureCommandSet is that of the first release with both snapshot capture and safeguards.
-const captureCommandSet = 4
-
-// RequireUpgrade returns an error unless all members support snapshot capture and safeguards.
-func (n *Node) RequireUpgrade(ctx context.Context) error {
-	return n.requireCommandSet(ctx, captureCommandSet)
-}
-
-// RequireSupport returns an error unless all members know the command. A dead node need not know the
-// command that removes it.
-func (n *Node) RequireSupport(ctx context.Context, cmd catalog.Command) error {
-	if removal, ok := cmd.(catalog.AbandonSegments); ok {
-		return n.requireCommandSet(ctx, catalog.CommandSet(cmd), removal.ID)
-	}
-	return n.requireCommandSet(ctx, catalog.CommandSet(cmd))
-}
-
-// AllSupport reports whether the command can be proposed even while a member is away.
-func (n *Node) AllSupport(cmd catalog.Command) bool {
-	return recordedCommandSet(n.catalog) >= catalog.CommandSet(cmd)
 }
 
 // RecordUpgrade records in the catalog that all members have this program's command set, if they

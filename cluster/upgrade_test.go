@@ -13,18 +13,20 @@ import (
 func TestNewCommandsWaitForAllNodes(t *testing.T) {
 	s := newSite(t, 3)
 	s.eventually(func() bool { return s.leader().node.Catalog().Cluster() != "" }, "an identity")
-	propose := func(want error) {
+	require := func(set int, want error) {
 		t.Helper()
-		if _, err := s.leader().node.Propose(t.Context(), catalog.RevealEpoch{Group: "g", Epoch: 1}); !errors.Is(err, want) {
-			t.Fatalf("got %v, want %v", err, want)
+		if err := s.leader().node.requireCommandSet(t.Context(), set); !errors.Is(err, want) {
+			t.Fatalf("command set %d: got %v, want %v", set, err, want)
 		}
 	}
+	require(catalog.KnownCommandSet(), nil)
+	require(catalog.KnownCommandSet()+1, redoubt.ErrUnavailable)
 	away := s.follower()
 	away.kill()
-	propose(redoubt.ErrUnavailable)
-	// A node that died before the upgrade must not prevent its own removal.
-	if err := s.leader().node.RequireSupport(t.Context(), catalog.AbandonSegments{ID: away.id}); err != nil {
-		t.Error(err)
+	require(catalog.KnownCommandSet(), redoubt.ErrUnavailable)
+	// The commands of the last release need no record, which the data of an earlier one lacks.
+	if _, err := s.leader().node.Propose(t.Context(), catalog.RevealEpoch{Group: "g", Epoch: 1}); !errors.Is(err, redoubt.ErrNotFound) {
+		t.Fatalf("got %v, want the catalog's verdict", err)
 	}
 	away.start()
 	s.eventually(func() bool {
@@ -32,7 +34,7 @@ func TestNewCommandsWaitForAllNodes(t *testing.T) {
 		return n.RecordUpgrade(t.Context()) == nil && recordedCommandSet(n.Catalog()) == catalog.KnownCommandSet()
 	}, "the record of the upgrade")
 	s.follower().kill()
-	propose(redoubt.ErrNotFound) // the catalog's verdict
+	require(catalog.KnownCommandSet(), nil)
 }
 
 func TestOlderNodeCannotJoin(t *testing.T) {

@@ -114,7 +114,6 @@ func TestCompactionKeepsALossALoss(t *testing.T) {
 			}
 			f.age(2)
 			f.s.whole(f.group)
-			f.s.eventually("the upgrade", func() bool { return f.owner.node.AllSupport(catalog.CompactLost{}) })
 			c.lose(f)
 			f.s.eventually("the loss", func() bool { return f.owner.node.Catalog().Redundancy(f.group).Lost > 0 })
 			if h := f.owner; c.nodes == 1 { // The index may know what a head has listed.
@@ -173,7 +172,6 @@ func TestCompactionAwaitsARemovedNode(t *testing.T) {
 	f.c.add(time.Minute)
 	f.burst(1, 5*time.Minute)
 	f.s.whole(f.group)
-	f.s.eventually("the upgrade", func() bool { return f.owner.node.AllSupport(catalog.CompactLost{}) })
 	f.st.Close()
 	f.synced()
 	h := f.owner
@@ -183,7 +181,7 @@ func TestCompactionAwaitsARemovedNode(t *testing.T) {
 	noErr(t, cluster.Alone(filepath.Join(h.dir, "raft"), logger(t)))
 	f.s.nodes = []*host{h}
 	h.start()
-	f.s.eventually("compaction", func() bool { return h.node.Barrier(t.Context()) == nil && h.node.AllSupport(catalog.CompactLost{}) })
+	f.s.eventually("compaction", func() bool { return h.node.Barrier(t.Context()) == nil })
 	f.connect()
 	compacted := func() (uint64, time.Duration) {
 		noErr(t, h.store.Retention().Retain(t.Context(), f.group))
@@ -205,7 +203,6 @@ func TestCompactionAwaitsARemovedNode(t *testing.T) {
 func TestNodesKeepWhatIsLeftOfALockedSegment(t *testing.T) {
 	f := newLockedFeed(t, 3)
 	f.s.whole(f.group)
-	f.s.eventually("the upgrade", func() bool { return f.owner.node.AllSupport(catalog.CompactLost{}) })
 	c := f.owner.node.Catalog()
 	g, _ := c.Group(f.group)
 	sg := c.Segments(f.group, 1, 12, 1)[0] // the last of its hour
@@ -245,7 +242,7 @@ func TestCompactionDoesNotWidenALoss(t *testing.T) {
 			f.st.Close()
 			h.stop()
 			h.start()
-			f.s.eventually("a leader", func() bool { return h.node.Barrier(ctx) == nil && h.node.AllSupport(catalog.CompactLost{}) })
+			f.s.eventually("a leader", func() bool { return h.node.Barrier(ctx) == nil })
 			f.s.eventually("the loss", func() bool { return h.node.Catalog().Redundancy(f.group).Lost == uint64(len(lost)) })
 			f.connect()
 			for range 12 { // The horizon passes each place in the runs.

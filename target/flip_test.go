@@ -214,7 +214,6 @@ func newFlipBed(t *testing.T, nodes int, encrypted bool) *flipBed {
 		o.Keys, o.RegionBytes, o.LogFileSize, o.HeadBytes = b.keys, 4*flipBlocks*feedBlock, 2<<20, 1<<20
 	})
 	b.feed = newFeed(t, s, clk, seeded.Rand(t), redoubt.Disk{ID: flipDisk, Name: "data", Size: flipBlocks * feedBlock})
-	s.eventually("support for packs", func() bool { return b.owner.node.AllSupport(catalog.Compact{}) })
 	b.policy(parsed(t, "every=2m,10m=1h"))
 	b.baseline()
 	b.writeHistory()

@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
@@ -101,7 +100,6 @@ func TestFullSiteFreesSpace(t *testing.T) {
 				f.commit(b)
 			}
 			f.baseline()
-			s.eventually("compaction to be enabled", func() bool { return f.owner.node.AllSupport(catalog.Compact{}) })
 			small, cold := s.nodes[:c.small], 0
 			full := func(h *host) bool {
 				syncFS(t, dirs[h.id])
@@ -184,7 +182,6 @@ func TestFullNodeKeepsItsReserve(t *testing.T) {
 	})
 	h := f.s.nodes[0]
 	f.s.whole(f.group)
-	f.s.eventually("compaction to be enabled", func() bool { return f.owner.node.AllSupport(catalog.Compact{}) })
 	f.st.Close()
 	h.stop()
 	leaveFree(t, dir, 0)

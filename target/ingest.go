@@ -2,7 +2,6 @@ package target
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -102,9 +101,5 @@ func (in *ingest) openStream(ctx context.Context, id redoubt.GroupID, h *ship.He
 
 // setCuts records the sender's capture mode before any of its writes are stored.
 func (in *ingest) setCuts(ctx context.Context, h *ship.Hello) error {
-	if err := in.node.RequireUpgrade(ctx); err != nil {
-		return acceptError(h.Group, fmt.Errorf("snapshot capture needs the present version on all nodes: %w", err),
-			"upgrade all nodes, and start or remove any that are down; replication then starts by itself")
-	}
 	return in.propose(ctx, catalog.SetCuts{Group: h.Group, Epoch: h.Epoch, Only: h.Cuts})
 }

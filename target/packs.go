@@ -21,9 +21,6 @@ type packWriter struct {
 	*shardWriter
 }
 
-// Supported implements thin.PackStore.
-func (w packWriter) Supported() bool { return w.node.AllSupport(catalog.Compact{}) }
-
 // CanStore implements thin.PackStore.
 func (w packWriter) CanStore(g *catalog.Group) bool {
 	k, m := w.catalog.Code(g.K, g.M)

@@ -9,8 +9,8 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 )
 
-// finishUpgrade does, on the leader, what has to wait until all nodes run this version. It is called
-// until the store closes, because a node of an older version may serve production disks until then.
+// finishUpgrade records, on the leader, that all nodes run this version, and reveals the recovery points
+// that an older version has hidden.
 func (o *pointOpener) finishUpgrade(ctx context.Context) {
 	if !o.node.IsLeader() {
 		return
@@ -50,7 +50,7 @@ func (o *pointOpener) NoNewPoints(id redoubt.GroupID) error {
 	}
 	hint := "run redoubt resync " + string(id) + " to compare the disks and get new recovery points"
 	if g.Writer != catalog.SourceWriter(g.Source) {
-		hint = "upgrade all nodes, and start or remove any that are down; the recovery points then appear"
+		hint = "start or remove the nodes that are down; the recovery points then appear"
 	}
 	return &redoubt.Error{Op: "create recovery points from the latest writes of group", Object: string(id), Hint: hint,
 		Err: fmt.Errorf("writes are stored up to position %s, but a failover would open an older recovery point: %w", g.Committed, redoubt.ErrState)}

@@ -9,7 +9,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/gc"
@@ -232,7 +231,7 @@ func (s *Store) thinning() thin.Options {
 		Self: s.o.ID, Catalog: s.catalog, Cluster: s.node, History: s.history, Shards: s.shards, Index: s.idx, Peers: s.peers, Leases: s.leases,
 		Logger: s.o.Logger, Delta: s.repair.Delta, Put: s.ingest.writer.storePruned, Policy: s.o.Policy, Tick: s.o.Tick, Every: s.o.RetainEvery, Answer: 10 * s.o.PutTimeout, Uptime: s.o.Uptime,
 		Pace: s.repair.Pace(), Free: s.forHistory, Collect: s.garbage.Collect,
-		CanRecordLoss: func() bool { return s.node.AllSupport(catalog.CompactLost{}) }, MoveLoss: s.moveAcceptedLoss, Packed: s.sweeper.outdate, Allotted: s.o.Allotted,
+		MoveLoss: s.moveAcceptedLoss, Packed: s.sweeper.outdate, Allotted: s.o.Allotted,
 		Leader: func() redoubt.NodeID { leader, _ := s.node.Leader(); return leader.ID }}
 }
 

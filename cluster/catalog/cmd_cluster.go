@@ -33,20 +33,6 @@ func (c *Catalog) Cluster() string {
 	return c.s.cluster
 }
 
-// Waits reports whether a command must wait until the cluster has an identity: it is
-// as new as these, and a node that does not know a command ends at it.
-func Waits(c Command) bool {
-	switch c := c.(type) {
-	case SetLives, FollowEpoch, ForgetGroup, NoteSectors, PutDocuments:
-		return true
-	case Promote:
-		return c.Kind == PromoteElsewhere
-	case BeginJob:
-		return c.Do != nil && Waits(c.Do)
-	}
-	return false
-}
-
 // identity writes who the cluster is; nothing if it has no identity yet.
 func (w *snapshotWriter) identity(s *state) {
 	if s.cluster != "" {

@@ -9,39 +9,19 @@ import (
 )
 
 // KnownCommandSet numbers the commands that this program knows. Raise it with each release that
-// adds commands, and list them in CommandSet.
+// adds commands, and list them in newCommands.
 func KnownCommandSet() int { return 9 }
 
-// NewestCommandSet is the command set of version 0.3.0.
-//
-// Deprecated: Use KnownCommandSet, which rises with each release.
-const NewestCommandSet = 4
+// newCommands has the command set of each command that the oldest accepted peer does not know.
+var newCommands = map[kind]int{}
 
-// CommandSet returns the command set that every node must have before c is proposed.
+// CommandSet returns the command set that every node must have before c is proposed, or 0 if all know c.
 func CommandSet(c Command) int {
-	switch c := c.(type) {
-	case RevealEpoch, HidePoints, SetReservedPin:
-		return 1
-	case CreateSmallGroup, AddCopies:
-		return 2
-	case SetLock, WithdrawLock, SetLockSettings, TickLockClock:
-		return 3
-	case MoveGroup, SetCuts:
-		return 4
-	case BeginHandover, HandOverLost, FinishHandover:
-		return 5
-	case MoveProduction, PromoteAny:
-		return 6
-	case ResumeProduction, AbandonNode:
-		return 7
-	case Compact:
-		return 8
-	case CompactLost, AbandonSegments:
-		return 9
-	case BeginJob:
-		return CommandSet(c.Do)
+	set := newCommands[c.kind()]
+	if job, ok := c.(BeginJob); ok && job.Do != nil {
+		set = max(set, CommandSet(job.Do))
 	}
-	return 0
+	return set
 }
 
 // RevealEpoch makes the writes of production at the secondary recovery points again. Older versions

@@ -49,13 +49,17 @@ func TestPromoteIsRefusedAsBefore(t *testing.T) {
 			if _, err := p.apply(m.s); !strings.HasSuffix(redoubt.Hint(err), want) {
 				t.Errorf("%s in %s: %v, hint %q", kind, state, err, redoubt.Hint(err))
 			}
-			if CommandSet(BeginJob{Do: p.For(&g)}) != 6 {
-				t.Errorf("%s in %s would be sent to older nodes", kind, state)
+			if p.For(&g).kind() != PromoteAny(p).kind() {
+				t.Errorf("%s in %s would be proposed as the command that is refused", kind, state)
 			}
 		}
 	}
-	g := inState(newMachine(t, 3), StateProtected)
-	if CommandSet(BeginJob{Do: carryOut(g, OpUnplannedFailover)}) != 0 {
-		t.Error("an ordinary failover waits for the upgrade")
+}
+
+func TestNewCommandInAJobNeedsItsSet(t *testing.T) {
+	newCommands[kindRevealEpoch] = 10
+	defer delete(newCommands, kindRevealEpoch)
+	if got := CommandSet(BeginJob{Do: RevealEpoch{}}); got != 10 || CommandSet(BeginJob{Do: Promote{}}) != 0 {
+		t.Errorf("the job with a new command needs set %d, want 10, and other jobs none", got)
 	}
 }

@@ -95,7 +95,4 @@ func TestProductionGoesOnElsewhere(t *testing.T) {
 		}
 		m.refused(CancelFailover{Group: "g", NewEpoch: m.group("g").Epoch + 1}, redoubt.ErrState)
 	}
-	if !Waits(BeginJob{Do: at()}) || Waits(BeginJob{Do: p}) || Waits(BeginJob{}) {
-		t.Error("nodes of earlier versions end at the command")
-	}
 }

@@ -97,9 +97,6 @@ func (v *Visit) diagnose(ctx context.Context) (Findings, error) {
 
 // NotDiagnosed describes a daemon that reports its status, but has not run its checks.
 func NotDiagnosed(err error) Findings {
-	if errors.Is(err, redoubt.ErrVersion) {
-		return Found(Daemon, Note, "redoubtd is too old to check its computer or the site", "upgrade it; see docs/guides/upgrade.md")
-	}
 	return Found(Daemon, Problem, "redoubtd did not finish its checks: "+errtext.Describe(err), "read its log with journalctl -u redoubtd")
 }
 

@@ -60,7 +60,7 @@ func (fo *failovers) Change(ctx context.Context, id redoubt.GroupID, at timeline
 }
 
 func (fo *failovers) promote(ctx context.Context, g catalog.Group, job catalog.JobKind, kind catalog.PromoteKind, at timeline.PointSpec, c Choices) (*Instance, error) {
-	if err := fo.o.Store.RevealProduction(ctx, &g); err != nil { // a failover does not wait for an upgrade
+	if err := fo.o.Store.RevealProduction(ctx, &g); err != nil { // a failover must not depend on it
 		fo.o.Logger.Error("the group was already failed over, and the writes to its production disks cannot be turned into recovery points; the new failover continues without those writes", "group", string(g.ID), "err", err, "hint", redoubt.Hint(err))
 	}
 	checked, err := fo.points.CheckPoint(ctx, g, at, true, c)
@@ -72,9 +72,6 @@ func (fo *failovers) promote(ctx context.Context, g catalog.Group, job catalog.J
 	}
 	point := checked.Position
 	point = fo.o.Node.Catalog().FailoverPoint(&g, point)
-	if err := fo.o.Node.RequireSupport(ctx, catalog.Promote{Kind: kind, Point: point}.For(&g)); err != nil { // before writes are stopped
-		return nil, withAdvice("use this recovery point for group", g.ID, err, "upgrade all secondary nodes, and start or remove the nodes that are down")
-	}
 	if job == catalog.JobChange {
 		if g.Moved() && g.State != catalog.StateFailedOver {
 			checked.Warnings = append(checked.Warnings, "reverse replication has stopped, and the host still has the replaced data; to overwrite it, run redoubt reverse "+string(g.ID))

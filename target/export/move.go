@@ -101,9 +101,6 @@ func (mv *moves) checkMove(ctx context.Context, g catalog.Group, quick bool) err
 	if err := mv.o.Node.Catalog().PermitsProductionMove(&g, mv.o.ID); err != nil {
 		return err
 	}
-	if err := mv.o.Node.RequireSupport(ctx, catalog.MoveProduction{}); err != nil {
-		return withAdvice(opMove, g.ID, err, "upgrade all nodes first")
-	}
 	if mv.unreachable(ctx, exporter(g)) {
 		return mv.nodeLost(g)
 	}
@@ -240,7 +237,7 @@ func (p *production) logCanCarry(to redoubt.NodeID) bool {
 	site := p.node.o.Node
 	faulty := func(n catalog.NodeInfo) bool { return n.ID != to && !site.Sound(n.ID) }
 	explained := s.Reason != "" || slices.ContainsFunc(site.Catalog().Nodes(), faulty)
-	return explained && site.Sound(to) && p.node.canResume()
+	return explained && site.Sound(to)
 }
 
 // reduceBacklog slows the clients down until so few writes are unsafe that a short pause suffices.

@@ -93,9 +93,6 @@ func (m *mirror) needsRelease(g catalog.Group, s Serving) (needed bool, delay ti
 	j := m.in.journal
 	tail, settled := j.Tail(), m.settled()
 	limit := min(unsafeMax, j.Stats().MaxBytes/4)
-	if !m.canResume() { // The log of an older standby is full at unsafeMax.
-		limit /= 2
-	}
 	switch {
 	case !m.on.Load() || settled >= g.Committed.LSN:
 		return false, 0

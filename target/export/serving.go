@@ -152,15 +152,12 @@ func (nd *node) proposeMove(ctx context.Context, cmd catalog.MoveProduction, s S
 		return err
 	}
 	var command catalog.Command = cmd
-	if s.Log != "" && nd.canResume() {
+	if s.Log != "" {
 		command = catalog.ResumeProduction(cmd)
 	}
 	_, err = nd.o.Node.Propose(ctx, command)
 	return err
 }
-
-// canResume reports whether all nodes can begin an epoch before the last stored write.
-func (nd *node) canResume() bool { return nd.o.Node.AllSupport(catalog.ResumeProduction{}) }
 
 // Candidates returns the other nodes that could serve the production disks of g. Those with sound
 // storage come first, then those in another failure domain, then those that serve the fewest groups.
@@ -192,5 +189,5 @@ func (nd *node) FlushesOnSite(g catalog.Group) bool {
 	if nd.o.SiteFlush == nil || !nd.o.SiteFlush(g) {
 		return false
 	}
-	return g.M > 0 && len(nd.o.Node.Catalog().Nodes()) >= 3 && nd.o.Node.AllSupport(catalog.MoveProduction{})
+	return g.M > 0 && len(nd.o.Node.Catalog().Nodes()) >= 3
 }

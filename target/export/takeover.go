@@ -325,13 +325,11 @@ func (mv *moves) takeoverBase(g catalog.Group, s Serving) (redoubt.Position, err
 		return base, nil
 	}
 	after, err := mv.standby.checkLog(s.Log)
-	if mv.canResume() {
-		c := mv.o.Node.Catalog()
-		stored, _ := c.Head(g.ID, g.Epoch)
-		// Version 0.4.0 recorded everything that changes no disk as skipped, even beyond the history.
-		base.LSN = max(min(after, stored), s.Released, g.Base().LSN)
-		base.LSN = c.SafeHead(g.ID, base, exporter(g))
-	}
+	c := mv.o.Node.Catalog()
+	stored, _ := c.Head(g.ID, g.Epoch)
+	// Version 0.4.0 recorded everything that changes no disk as skipped, even beyond the history.
+	base.LSN = max(min(after, stored), s.Released, g.Base().LSN)
+	base.LSN = c.SafeHead(g.ID, base, exporter(g))
 	return base, err
 }
 

@@ -14,8 +14,6 @@ import (
 
 // PackStore is what compaction needs of the site.
 type PackStore interface {
-	// Supported reports whether all nodes know packs.
-	Supported() bool
 	// CanStore reports whether the nodes are up that would store the shards of a pack of the group.
 	CanStore(*catalog.Group) bool
 	// Put stores all shards of a pack, reads them back, and returns its manifest.
@@ -33,7 +31,7 @@ const (
 
 func (th *Thinner) region() regionSize { return regionSize(cmp.Or(th.o.RegionBytes, defaultRegion)) }
 
-func (th *Thinner) packsSupported() bool { return th.o.Packs != nil && th.o.Packs.Supported() }
+func (th *Thinner) packsSupported() bool { return th.o.Packs != nil }
 
 // compacts reports whether compaction can be relied on to take the group's segments. If not, a pass
 // deletes or rewrites them singly.

@@ -46,7 +46,7 @@ func (c *compactor) readInput(ctx context.Context, sg *catalog.Segment, line red
 // lossIsFinal reports whether the remains of an input may be deleted once what is readable has been copied.
 func (c *compactor) lossIsFinal(ctx context.Context, in *input) bool {
 	sg := &in.segment
-	if c.th.o.CanRecordLoss == nil || !c.th.o.CanRecordLoss() || !in.loss.Certain || !c.nodesAreUp(sg) {
+	if !in.loss.Certain || !c.nodesAreUp(sg) {
 		return false
 	}
 	removed := func(id redoubt.NodeID) bool { return !c.isMember(id) }

@@ -68,8 +68,6 @@ type Options struct {
 	Leader func() redoubt.NodeID
 	// Collect frees the shards on this node that are no longer needed.
 	Collect func(context.Context) error
-	// CanRecordLoss reports whether all nodes know catalog.CompactLost.
-	CanRecordLoss func() bool
 	// MoveLoss is called before the lost writes of some segments or packs pass to the packs with these ordinals.
 	MoveLoss func(ctx context.Context, g *catalog.Group, from []catalog.Segment, to []uint64) error
 	// Packed, if set, is told how many bytes of a group have moved from segments into packs.

@@ -26,7 +26,6 @@ type Cluster interface {
 	ID() redoubt.NodeID
 	Catalog() *catalog.Catalog
 	IsLeader() bool
-	RequireSupport(ctx context.Context, cmd catalog.Command) error
 	Barrier(ctx context.Context) error
 	Amend(ctx context.Context, decide func(*catalog.Catalog) ([]catalog.Document, error)) error
 }
@@ -94,14 +93,6 @@ const (
 	// an operator's request is given up.
 	maxFailures = 3
 )
-
-// RequireUpgrade refuses a feature while a node has a version that would ignore it.
-func (a *Archiver) RequireUpgrade(ctx context.Context, feature string) error {
-	if err := a.o.Cluster.RequireSupport(ctx, catalog.MoveProduction{}); err != nil { // a command of the same release
-		return &redoubt.Error{Op: "use " + feature, Err: err, Hint: "upgrade and start all nodes first"}
-	}
-	return nil
-}
 
 // A failure describes the attempts that have failed since the last success.
 type failure struct {

@@ -50,7 +50,7 @@ func (a *Archiver) Check(ctx context.Context, r *adminv1.SetArchiveRequest) (sec
 	}
 	c.bucket.Close()
 	if !old.Value.active() || !proto.Equal(s.request(), old.Value.request()) {
-		return false, a.requireFeatures(ctx, &s)
+		return false, nil
 	}
 	has, err := a.unseal(&old.Value)
 	text := func(c archive.Credentials) []byte {

@@ -143,10 +143,6 @@ func TestFullUpload(t *testing.T) {
 	if p := s.lists("1:1, 1:1"); p[1].Uploaded < diskSize || p[1].Until.Before(p[0].Until) || s.status("g").Newest.Id != p[1].ID {
 		t.Errorf("the second copy does not replace the first: %+v", p)
 	}
-	s.outdated = redoubt.ErrUnavailable
-	if _, err := s.a.Request(s.Context(), "g", position(1), s.now(), day, "", true); err == nil {
-		t.Error("a request was accepted that an older node would misread")
-	}
 }
 
 func TestSuspicionIsArchived(t *testing.T) {

@@ -19,11 +19,6 @@ func (a *Archiver) Request(ctx context.Context, id redoubt.GroupID, at redoubt.P
 	refuse := func(cause string, is error, hint string) error {
 		return &redoubt.Error{Op: op, Object: string(id), Err: fmt.Errorf("%s: %w", cause, is), Hint: hint}
 	}
-	if rewrite {
-		if err := a.RequireUpgrade(ctx, "--full"); err != nil {
-			return 0, err
-		}
-	}
 	err := a.o.Cluster.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
 		s, err := settingsTable.Value(c, single)
 		if err != nil {

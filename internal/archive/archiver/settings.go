@@ -144,9 +144,6 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 	if err := effect.Permit(ctx, differs || len(r.GetOtherArchiveKeys()) > 0); err != nil { // before the bucket is contacted
 		return nil, err
 	}
-	if err := a.requireFeatures(ctx, &s); err != nil {
-		return nil, err
-	}
 	known, err := a.knownArchives(&old.Value)
 	if err != nil {
 		return nil, err
@@ -175,9 +172,6 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 	}
 	if chosen.URL != s.URL {
 		locked, err := c.Locked(ctx)
-		if err == nil && (!locked || chosen.URL != "") { // An older node would delete the packs of a copy.
-			err = a.RequireUpgrade(ctx, "an archive under another address")
-		}
 		if err != nil {
 			return nil, err
 		}
@@ -237,14 +231,6 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 		out.Warnings = append(out.Warnings, "the credentials have a session token, so archiving fails when they expire")
 	}
 	return out, nil
-}
-
-// requireFeatures fails if a node is too old for the settings.
-func (a *Archiver) requireFeatures(ctx context.Context, s *settings) error {
-	if archive.IsFolder(s.URL) || s.Addressing != "" || s.StorageClass != "" {
-		return a.RequireUpgrade(ctx, "a folder, --addressing or --storage-class")
-	}
-	return nil
 }
 
 // credentials returns those of the request, or the stored ones if it keeps them. Whoever may change

@@ -43,7 +43,6 @@ type site struct {
 	sealing   secret.Key
 	scheduler *scheduler
 	a         *Archiver
-	outdated  error // a node has an older version
 
 	mu       sync.Mutex
 	recovery secret.Identity
@@ -98,8 +97,6 @@ func (s *site) now() (t time.Time) {
 
 func (s *site) ID() redoubt.NodeID { return "t1" }
 func (s *site) IsLeader() bool     { return true }
-
-func (s *site) RequireSupport(context.Context, catalog.Command) error { return s.outdated }
 
 func (s *site) Amend(ctx context.Context, decide func(*catalog.Catalog) ([]catalog.Document, error)) error {
 	for ctx.Err() == nil {

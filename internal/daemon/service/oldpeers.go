@@ -56,8 +56,12 @@ func (s *diagnosis) leftBehind(ctx context.Context) doctor.Findings {
 	ctx, cancel := context.WithTimeout(ctx, hostListLimit)
 	defer cancel()
 	tokens, _ := s.target.Registrar.Tokens(ctx) // Health reports why the catalog cannot be read.
+	return append(out, olderRescueTokens(tokens, time.Now())...)
+}
+
+func olderRescueTokens(tokens []enrol.Grant, now time.Time) (out doctor.Findings) {
 	for _, t := range tokens {
-		if t.Role == enrol.RoleRescue && t.Usable(time.Now()) && version.Parse(t.Release).Before(version.Current()) {
+		if t.Role == enrol.RoleRescue && t.Usable(now) && version.Parse(t.Release).Before(version.Current()) {
 			out = append(out, doctor.OlderRescueToken(t.Name, t.ID())...)
 		}
 	}

@@ -56,11 +56,6 @@ func (s *Service) CreateGroup(ctx context.Context, r *adminv1.CreateGroupRequest
 
 // PutPolicy stores a policy.
 func (s *policies) PutPolicy(ctx context.Context, r *adminv1.PutPolicyRequest) (*adminv1.PutPolicyResponse, error) {
-	if p, err := policy.Parse(r.GetText()); err == nil && len(p.Archive().Tiers()) > 0 {
-		if err := s.target.Archiver.RequireUpgrade(ctx, "tiers in the archive"); err != nil {
-			return nil, err
-		}
-	}
 	p, changes, err := s.target.Policies.Put(ctx, r.GetText(), r.GetReplaces(), store.Order{By: caller(ctx), Shorten: r.GetShorten(), RefuseReductions: lacksApproval(ctx)})
 	if err != nil {
 		return nil, err

@@ -106,9 +106,6 @@ func (s *heldRequests) ApproveRequest(ctx context.Context, q *adminv1.ApproveReq
 	}
 	approve := s.requestStore.Approve
 	if q.GetSkipDelay() {
-		if err := s.site.Archiver.RequireUpgrade(ctx, "--skip-delay"); err != nil {
-			return nil, err
-		}
 		approve = s.requestStore.SkipDelay
 	}
 	r, err := approve(ctx, q.GetId(), who)

@@ -153,11 +153,6 @@ func guardSetSafeguards(ctx context.Context, c *guardedCall) (connect.AnyRespons
 	if err != nil {
 		return nil, err
 	}
-	if !now.On() && want.On() { // An older node would let every call through.
-		if err := c.site.Node.RequireUpgrade(ctx); err != nil {
-			return nil, &redoubt.Error{Op: opSetSafeguards, Err: err, Hint: "upgrade and start all nodes first"}
-		}
-	}
 	r := requests.Request{Key: key, Urgent: true, Summary: describeChange(now, want), Subject: map[string]string{"version": fmt.Sprint(requests.SettingsVersion(c.catalog()))}}
 	hasPoints := slices.ContainsFunc(c.catalog().Groups(), func(g catalog.Group) bool { return g.Baseline != 0 })
 	if want.Delay < now.Delay && hasPoints {

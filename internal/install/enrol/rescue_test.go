@@ -4,12 +4,16 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/version"
 )
 
 func (w *world) rescueToken(host string) Token {
 	w.Helper()
-	token, _, err := w.site().CreateToken(w.Context(), Grant{Role: RoleRescue, Name: host, Uses: 1}, day)
+	token, grant, err := w.site().CreateToken(w.Context(), Grant{Role: RoleRescue, Name: host, Uses: 1}, day)
 	w.must(err)
+	if version.Parse(grant.Release) != version.Current() {
+		w.Errorf("the token records the release %q", grant.Release)
+	}
 	token, err = ParseRescueToken(token.String())
 	w.must(err)
 	return token
