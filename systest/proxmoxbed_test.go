@@ -24,6 +24,12 @@ type proxmoxBed struct {
 
 func newProxmoxBed(t *testing.T, p *virt.Proxmox) *proxmoxBed {
 	t.Helper()
+	return newProxmoxBedWith(t, binDir, p)
+}
+
+// newProxmoxBedWith is newProxmoxBed with the programs in bin.
+func newProxmoxBedWith(t *testing.T, bin string, p *virt.Proxmox) *proxmoxBed {
+	t.Helper()
 	b := &proxmoxBed{captureBed: &captureBed{bed: &bed{T: t, ctx: t.Context()}, diskNames: []string{"virtio0", "virtio1"}},
 		pve: p, id: p.ID(0), copyID: p.ID(1), testID: p.ID(2)}
 	nodes := []*virt.Proxmox{p}
@@ -33,8 +39,8 @@ func newProxmoxBed(t *testing.T, p *virt.Proxmox) *proxmoxBed {
 		nodes, places = append(nodes, p.Peer), append(places, site.Host{Addr: p.Peer.Addr, In: p.Peer.DaemonIn()})
 	}
 	for _, program := range []string{"redoubt", "redoubtd"} { // under the same path on both nodes
-		b.must(os.Symlink(filepath.Join(binDir, program), filepath.Join(p.Dir, program)))
-		p.CopyToPeer(filepath.Join(binDir, program))
+		b.must(os.Symlink(filepath.Join(bin, program), filepath.Join(p.Dir, program)))
+		p.CopyToPeer(filepath.Join(bin, program))
 	}
 	b.layOut(p.Dir, p.Dir, places)
 	b.node = captureHost{p.Host, b.site.Targets[0]}

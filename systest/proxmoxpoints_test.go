@@ -21,18 +21,7 @@ func TestRealProxmoxPoints(t *testing.T) { proxmoxPoints(t, virt.RealProxmox(t),
 // administrator works with the VM. None of the administrator's commands may fail.
 func proxmoxPoints(t *testing.T, p *virt.Proxmox, points int) {
 	b := newProxmoxBed(t, p)
-	options := []string{"--agent", "1", "--args", p.LedgerGuest()}
-	for i, format := range []string{"qcow2", "raw"} {
-		content := make([]byte, capturedSize)
-		rand.Read(content[ledger.Size:])
-		b.ballast = append(b.ballast, content[ledger.Size:])
-		options = append(options, "--"+b.diskNames[i], p.Import(content, format)+",iothread=1,discard=on")
-	}
-	b.create(options...)
-	p.QM("start", b.id)
-	b.runsAt(b.at)
-	b.protectVM()
-	b.awaitPoint()
+	b.protectLedgerGuest()
 	step := func(what string, do func()) {
 		t.Helper()
 		do()
@@ -87,6 +76,24 @@ func proxmoxPoints(t *testing.T, p *virt.Proxmox, points int) {
 	}
 	b.onlyCutsOpen()
 	t.Log(b.checked, "points are right")
+}
+
+// protectLedgerGuest starts and protects a VM that writes a ledger to two disks, and checks its first points.
+func (b *proxmoxBed) protectLedgerGuest() {
+	b.Helper()
+	p := b.pve
+	options := []string{"--agent", "1", "--args", p.LedgerGuest()}
+	for i, format := range []string{"qcow2", "raw"} {
+		content := make([]byte, capturedSize)
+		rand.Read(content[ledger.Size:])
+		b.ballast = append(b.ballast, content[ledger.Size:])
+		options = append(options, "--"+b.diskNames[i], p.Import(content, format)+",iothread=1,discard=on")
+	}
+	b.create(options...)
+	p.QM("start", b.id)
+	b.runsAt(b.at)
+	b.protectVM()
+	b.awaitPoint()
 }
 
 // hasCompared reports whether a host has had to compare a disk at any time.

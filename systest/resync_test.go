@@ -386,15 +386,15 @@ func (b *bed) sameAtBothSites() {
 	head := b.sourceGroup().GetHead()
 	p := redoubt.Position{Epoch: redoubt.Epoch(head.GetEpoch()), LSN: redoubt.LSN(head.GetLsn())}
 	b.committed(p.LSN)
-	r := &adminv1.TestFailoverResponse{}
-	b.must(b.site.Call(b.ctx, b.site.Targets[2], r, "failover", "test", groupName, "--at", p.String()))
+	node, r := b.site.Targets[min(2, len(b.site.Targets)-1)], &adminv1.TestFailoverResponse{}
+	b.must(b.site.Call(b.ctx, node, r, "failover", "test", groupName, "--at", p.String()))
 	for _, d := range b.disks {
 		x := disk(b.T, r.Export.Disks, d.Name)
 		if here, there := b.hashOf(b.socket(), d.Name), b.hashOf(x.Socket, x.Export); !bytes.Equal(here, there) {
 			b.Errorf("disk %s at %s: source %x, secondary %x", d.Name, p, here, there)
 		}
 	}
-	b.must(b.site.Call(b.ctx, b.site.Targets[2], nil, "failover", "cleanup", groupName, r.Export.Id))
+	b.must(b.site.Call(b.ctx, node, nil, "failover", "cleanup", groupName, r.Export.Id))
 }
 
 func (b *bed) hashOf(socket, export string) []byte {

@@ -10,12 +10,18 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
 
-// The host has lost its last write, so one chunk is again as the site's stored checksum describes it.
-// Another has one flipped bit.
 func TestResyncUsesOnlyCurrentChecksums(t *testing.T) {
 	b := newLargeBed(t, site.Options{})
 	b.settled()
 	b.must(b.site.Call(b.ctx, b.site.Source, nil, "verify", groupName))
+	b.resyncTwoBlocks()
+	b.sameAtBothSites()
+}
+
+// resyncTwoBlocks checks that a resynchronisation finds exactly two differences. The host has lost its last
+// write, so the first chunk is again as the site's stored checksum describes it. Another has one flipped bit.
+func (b *bed) resyncTwoBlocks() {
+	b.Helper()
 	path := filepath.Join(b.dir, b.disks[0].Name)
 	image, err := os.ReadFile(path)
 	b.must(err)
@@ -33,8 +39,7 @@ func TestResyncUsesOnlyCurrentChecksums(t *testing.T) {
 	b.resyncRequired()
 	b.must(b.site.Call(b.ctx, b.site.Targets[0], nil, "resync", groupName, "--wait"))
 	b.resynced()
-	b.sameAtBothSites()
 	if n := b.sourceGroup().GetCopy().GetDifferingBytes(); n != 2*4096 {
-		t.Errorf("%d bytes were found to differ, want two blocks", n)
+		b.Errorf("%d bytes were found to differ, want two blocks", n)
 	}
 }
