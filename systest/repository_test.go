@@ -39,7 +39,7 @@ func TestRepositoryWithApt(t *testing.T) {
 	})
 	t1 := f["t1"]
 	t1.says("cd /tmp && apt download redoubt && redoubt host install root@host1 --dry-run", "host1")
-	t1.do("apt install redoubt-vcenter=0.5.0-1") // The earlier version is still offered.
+	t1.do("apt install redoubt-vcenter=" + lastRelease(t) + "-1") // The earlier version is still offered.
 }
 
 // This is Debian's dnf.
@@ -57,7 +57,7 @@ func TestRepositoryWithDnf(t *testing.T) {
 	})
 }
 
-// upgradeFromRepository installs 0.5.0 as the installation page says, and then upgrades the
+// upgradeFromRepository installs the last release as the installation page says, and then upgrades the
 // node and the host while a client writes. Before that, both refuse altered files.
 func (f fleet) upgradeFromRepository(pm packageManager) {
 	t1, host := f["t1"], f["host1"]
@@ -95,8 +95,8 @@ func (f fleet) upgradeFromRepository(pm packageManager) {
 	publish("new")
 	version := strings.TrimSuffix(t1.do("dpkg-deb --field /srv/releases/new/redoubt_*.deb Version"), "-1\n")
 	for _, m := range []packaged{t1, host} {
-		m.says("redoubt version", "redoubt 0.5.0 ")
-		m.runs("0.5.0")
+		m.says("redoubt version", "redoubt "+lastRelease(m.t)+" ")
+		m.runs(lastRelease(m.t))
 		m.do(pm.upgrade)
 		m.runs(strings.ReplaceAll(version, "+", "[+]"))
 	}
@@ -130,7 +130,7 @@ func (s packaged) writeEachSector(socket string, content []byte) (stop func() er
 	return func() error { cancel(); return <-done }
 }
 
-// signedReleases returns a folder with the releases "old", which is 0.5.0, and "new", which is HEAD
+// signedReleases returns a folder with the releases "old", which is the last one, and "new", which is HEAD
 // and offers both. On the way, it checks what the scripts must refuse to sign.
 func (s packaged) signedReleases() string {
 	const script = `
@@ -143,8 +143,8 @@ func (s packaged) signedReleases() string {
 		test ! -e "$out/new"
 
 		git clone --quiet --shared --no-checkout . "$tmp/source"
-		git -C "$tmp/source" checkout --quiet "$(awk '$1 == "0.5.0" { print $2 }' scripts/releases.txt)"
-		make -C "$tmp/source" package ARCH=$arch VERSION=0.5.0 OUT="$out/old"
+		git -C "$tmp/source" checkout --quiet "$(awk -v old="$old" '$1 == old { print $2 }' scripts/releases.txt)"
+		make -C "$tmp/source" package ARCH=$arch VERSION=$old OUT="$out/old"
 		cp -R "$out/old" "$tmp/other"
 		refuses "this key has not signed" make release OUT="$out/new" EARLIER="$out/old"
 		eval "$(sed -n 's/.* run: //p' "$tmp/refusal")"
@@ -160,7 +160,7 @@ func (s packaged) signedReleases() string {
 	dir := filepath.Join(binDir, "signed-releases")
 	s.must(once.Fill(dir, func(out string) error {
 		cmd := exec.CommandContext(s.ctx, "bash", "-eux", "-o", "pipefail", "-c", script)
-		cmd.Dir, cmd.Env = "..", append(os.Environ(), "out="+out, "tmp="+s.t.TempDir(), "arch="+runtime.GOARCH)
+		cmd.Dir, cmd.Env = "..", append(os.Environ(), "out="+out, "tmp="+s.t.TempDir(), "arch="+runtime.GOARCH, "old="+lastRelease(s.t))
 		if output, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("%w\n%s", err, output)
 		}

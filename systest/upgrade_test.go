@@ -153,6 +153,32 @@ func (u *upgrade) install(program string) {
 	u.statusByCLI()
 }
 
+// restartUpgraded upgrades a release whose daemons cannot run beside this version's. It kills
+// all of them, including the further ones, before it starts a new one.
+func (u *upgrade) restartUpgraded(further ...*site.Node) {
+	u.Helper()
+	nodes := append(u.site.Nodes(), further...)
+	for _, n := range nodes {
+		n.Kill()
+	}
+	u.install("redoubt")
+	u.install("redoubtd")
+	for _, n := range nodes {
+		u.must(n.Start())
+	}
+	for _, n := range u.site.Targets {
+		u.whole(n)
+	}
+}
+
+// resumeWrites lets clients write again after the source has been started.
+func (u *upgrade) resumeWrites() {
+	u.Helper()
+	u.serving()
+	u.relay.Resume()
+	u.anchor()
+}
+
 // node upgrades a running node and waits until replication works again.
 func (u *upgrade) node(n *site.Node) {
 	u.Helper()
@@ -223,7 +249,7 @@ func (u *upgrade) makeHistory() (k storedHistory) {
 	n := u.site.Targets[0]
 	u.change(200)
 	k.point = u.safe()
-	u.must(u.site.Call(u.ctx, n, nil, "retention", "hold", groupName, "audit", k.point.String(), "--until", time.Now().Add(240*time.Hour).Format(time.RFC3339)))
+	u.must(u.site.Call(u.ctx, n, nil, "retention", "hold", groupName, "audit", k.point.String(), "--until", time.Now().AddDate(11, 0, 0).Format(time.RFC3339)))
 	r := &adminv1.TestFailoverResponse{}
 	u.must(u.site.Call(u.ctx, n, r, "failover", "test", groupName, "--at", k.point.String()))
 	k.open = r.Export

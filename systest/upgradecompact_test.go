@@ -1,7 +1,6 @@
 package systest
 
 import (
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -9,9 +8,21 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 )
 
+// compactUpTo prunes and compacts the first epoch until the point p is in a pack.
+func (u *upgrade) compactUpTo(p redoubt.Position) {
+	u.Helper()
+	nodes, client := &lockBed{bed: u.bed}, u.clients()[1]
+	u.eventually("the compaction of "+p.String(), func() bool {
+		u.must(client.Write(noise(u.bed, 512), 0, false)) // The newest segment is not compacted.
+		nodes.prune()
+		_, compacted := nodes.catalog().Compacted(groupName, 1)
+		return compacted >= p.LSN
+	})
+}
+
 // The released version writes and prunes a history with a branch, a lock and an archive. The new
-// one compacts it once all nodes are upgraded, and every point keeps its content.
-func TestUpgradeFourthReleaseIsCompacted(t *testing.T) {
+// one compacts it under load, and every point keeps its content.
+func TestOldReleaseIsCompacted(t *testing.T) {
 	u := newUpgrade(t, "0.4.0")
 	c, nodes, folder := &cycle{bed: u.bed, epoch: 1, pace: 10 * time.Millisecond}, &lockBed{bed: u.bed}, u.TempDir()
 	first := u.site.Targets[0]
@@ -51,19 +62,11 @@ func TestUpgradeFourthReleaseIsCompacted(t *testing.T) {
 	pin("locked")
 	nodes.callAll("target.retain", []byte(groupName))
 
+	u.must(c.relay.Close())
+	u.restartUpgraded()
+	u.serving()
+	c.relay = c.attach(3, u.exported(u.site.Source))
 	load := c.write(c.relay)
-	u.install("redoubtd")
-	for _, n := range u.site.Targets {
-		if done := nodes.catalog().Compaction(groupName); done.Jobs > 0 {
-			t.Fatalf("%+v were compacted before %s was upgraded", done, n.Name)
-		}
-		u.reload(n)
-		u.whole(n)
-		in := nodes.intruder(filepath.Join(first.Dir, "id"))
-		_, err := in.call(in.peer, n, "target.compact", compactNow)
-		u.must(err)
-	}
-	u.install("redoubt")
 	upgraded := c.head().LSN
 	u.until(func() bool {
 		nodes.prune()
@@ -71,11 +74,6 @@ func TestUpgradeFourthReleaseIsCompacted(t *testing.T) {
 		return compacted > upgraded
 	})
 	u.must(load.stop())
-	u.reload(u.site.Source)
-	u.must(c.relay.Close())
-	_, g, err := u.site.Status(u.ctx, u.site.Source)
-	u.must(err)
-	c.relay = c.attach(3, g.Disks)
 	pin("upgraded")
 	nodes.prune()
 
@@ -98,18 +96,12 @@ func TestUpgradeFourthReleaseIsCompacted(t *testing.T) {
 			points = append(points, redoubt.Position{Epoch: redoubt.Epoch(p.Position.Epoch), LSN: redoubt.LSN(p.Position.Lsn)})
 		}
 	}
+	t.Logf("the pinned points are %v, and all points %v", pinned, points)
 	for i, p := range points {
 		u.judgePoint(u.site.Targets[i%3], p)
 	}
 	archive(pinned[3]) // builds on the released version's point, and reads packs
-	for _, p := range []redoubt.Position{pinned[0], pinned[3]} {
-		dir := u.TempDir()
-		_, err := u.site.Run(u.ctx, "archive", "restore", groupName, "--at", p.String(), "--to", dir, "--bucket", folder, "--key", u.site.RecoveryKey())
-		u.must(err)
-		u.must(u.state.Seek(p))
-		for _, d := range u.disks {
-			u.must(u.state.Judge(d.ID, filepath.Join(dir, d.Name+".img")))
-		}
-	}
+	u.judgeArchived(folder, pinned[0])
+	u.judgeArchived(folder, pinned[3])
 	verdict(t, "%d segments were compacted; %d points were compared", nodes.catalog().Compaction(groupName).Segments, len(points))
 }

@@ -78,6 +78,22 @@ func TestUpgradeEnrolledAfterKill(t *testing.T) {
 	u.checkUpgraded()
 }
 
+// A stored site cannot have an unused token, which expires, or a backlog of large writes.
+func TestOldReleaseKeepsEnrolment(t *testing.T) {
+	u := newEnrolledUpgrade(t, "0.2.0")
+	u.fillSpool()
+	u.killWithBacklog()
+	replays := u.replayedBytes()
+	u.restartUpgraded(u.relayNode)
+	u.resumeWrites()
+	if u.replayedBytes() == replays {
+		t.Fatal("the new source did not replay any data from the journal")
+	}
+	u.checkUndelivered()
+	u.releaseSpool()
+	u.checkUpgraded()
+}
+
 // upgradePolicy applies to the group through the labels of its host. The journal is
 // the smallest that allows a backlog, and one write of 256 KiB counts as a burst in
 // it. With safe_at: relay, the journal drops what the relay has spooled, so the host
@@ -109,15 +125,30 @@ func newEnrolledUpgrade(t *testing.T, version string) *enrolledUpgrade {
 	bin := installRelease(t, version)
 	b := layBed(t, site.Options{BinDir: bin}, oracle.DefaultMix(),
 		redoubt.Disk{ID: 1, Name: "a", Size: 8 << 20}, redoubt.Disk{ID: 2, Name: "b", Size: 1<<20 + 512})
-	t1, host := b.site.Targets[0], b.site.Source
-	relay, err := b.site.NewRelay(b.ctx, "relay1")
-	b.must(err)
-	t.Cleanup(func() {
-		if relay.Kill(); t.Failed() {
-			t.Logf("---- %s\n%s", relay.Name, relay.LogTail(25))
+	return (&upgrade{b, bin}).enrolWithRelay()
+}
+
+func (u *upgrade) withRelay(relay *site.Node) *enrolledUpgrade {
+	u.Cleanup(func() {
+		if relay.Kill(); u.Failed() {
+			u.Logf("---- %s\n%s", relay.Name, relay.LogTail(25))
 		}
 	})
-	u := &enrolledUpgrade{upgrade: &upgrade{b, bin}, policies: &policyBed{bed: b, node: t1}, relayNode: relay}
+	return &enrolledUpgrade{upgrade: u, policies: &policyBed{bed: u.bed, node: u.site.Targets[0]}, relayNode: relay}
+}
+
+// enrolWithRelay sets up and starts a site that has only been prepared.
+func (u *upgrade) enrolWithRelay() *enrolledUpgrade {
+	u.Helper()
+	relay, err := u.site.NewRelay(u.ctx, "relay1")
+	u.must(err)
+	enrolled := u.withRelay(relay)
+	enrolled.enrolAll()
+	return enrolled
+}
+
+func (u *enrolledUpgrade) enrolAll() {
+	b, relay, t1, host := u.bed, u.relayNode, u.site.Targets[0], u.site.Source
 
 	// Enrolment replaces the certificates and configurations that package site made.
 	for _, n := range append(b.site.Nodes(), relay) {
@@ -149,12 +180,11 @@ func newEnrolledUpgrade(t *testing.T, version string) *enrolledUpgrade {
 	for _, n := range append(b.site.Nodes(), relay) {
 		enrolled := func(h *adminv1.Host) bool { return h.Name == n.Name && h.State == "approved" && h.Key != "" }
 		if !slices.ContainsFunc(u.hosts.Hosts, enrolled) {
-			t.Fatalf("%s is not enrolled: %v", n.Name, u.hosts)
+			u.Fatalf("%s is not enrolled: %v", n.Name, u.hosts)
 		}
 	}
 	u.checkEnrolment()
 	u.checkPolicy(1, 16<<20)
-	return u
 }
 
 // asOperator runs a command over the network with the certificate of an operator.
@@ -333,7 +363,7 @@ func (u *enrolledUpgrade) killWithBacklog() {
 }
 
 // compareImages compares the source's image files with the model's current state.
-func (u *enrolledUpgrade) compareImages() error {
+func (u *upgrade) compareImages() error {
 	var errs []error
 	for i, d := range u.disks {
 		errs = append(errs, u.state.Judge(d.ID, u.site.Disks[i].Path))

@@ -22,7 +22,8 @@ import (
 )
 
 // These tests cover what version 0.5.0 was the first to store. The tests of a server's reboot and of
-// the connection to vCenter are in cmd/redoubt and internal/server/reboot.
+// the connection to vCenter are in cmd/redoubt and internal/server/reboot. They build that version,
+// because a stored site (see stored_test.go) would be too large, or lack the file system or the VM.
 
 // bytesInHoles returns how many bytes of a range of a file the file system reports as holes.
 func bytesInHoles(f *os.File, from, to int64) (n int64) {
@@ -67,7 +68,7 @@ func (u *upgrade) sparseFilesWithPacks(n *site.Node, packEpoch redoubt.Epoch) ma
 }
 
 // The released version compacts a history, and punches holes where the replaced shards were.
-func TestUpgradeFifthReleaseKeepsPacksBetweenHoles(t *testing.T) {
+func TestOldReleaseKeepsPacksBetweenHoles(t *testing.T) {
 	const size, perRound = 24 << 20, 6 << 20
 	bin := installRelease(t, "0.5.0")
 	u := &upgrade{layBed(t, site.Options{BinDir: bin}, oracle.DefaultMix(), redoubt.Disk{ID: 1, Name: "a", Size: size}), bin}
@@ -90,12 +91,7 @@ func TestUpgradeFifthReleaseKeepsPacksBetweenHoles(t *testing.T) {
 		p := u.safe()
 		u.must(u.site.Call(u.ctx, first, nil, "retention", "pin", groupName, fmt.Sprint("round", len(pinned)), p.String()))
 		pinned = append(pinned, p)
-		u.until(func() bool {
-			u.must(c.Write(piece[:512], 0, false)) // The newest segment is not compacted.
-			nodes.prune()
-			_, compacted := nodes.catalog().Compacted(groupName, 1)
-			return compacted >= p.LSN
-		})
+		u.compactUpTo(p)
 	}
 	g, _ := nodes.catalog().Group(groupName)
 	sparseFiles := func(n *site.Node) int { return len(u.sparseFilesWithPacks(n, g.PackEpoch())) }
@@ -107,29 +103,25 @@ func TestUpgradeFifthReleaseKeepsPacksBetweenHoles(t *testing.T) {
 		writeAndCompact()
 	}
 
-	stop := u.steadyLoad()
-	u.install("redoubtd")
-	for _, n := range u.site.Targets[:2] {
-		u.until(func() bool { return sparseFiles(n) > 0 })
-		u.node(n)
+	for _, n := range u.site.Nodes() {
+		u.must(n.Stop(patience))
 	}
 	u.install("redoubt")
+	for _, n := range u.site.Targets {
+		if sparseFiles(n) == 0 {
+			t.Fatalf("%s no longer has a shard file with both packs and holes", n.Name)
+		}
+	}
 	// The last node's files lack their footers, as after a crash while more holes were being punched.
 	// Only the header then tells the holes from damage.
 	last := u.site.Targets[2]
-	u.must(last.Stop(patience))
-	files := u.sparseFilesWithPacks(last, g.PackEpoch())
-	if len(files) == 0 {
-		t.Fatalf("%s no longer has a shard file with both packs and holes", last.Name)
-	}
-	for path, end := range files {
+	for path, end := range u.sparseFilesWithPacks(last, g.PackEpoch()) {
 		u.must(os.Truncate(path, end))
 	}
 	_, err := u.site.Run(u.ctx, "debug", "segment", "verify", shardLogOf(last))
-	u.must(errors.Join(err, last.Start()))
-	u.whole(last)
-	u.node(u.site.Source)
-	u.must(stop())
+	u.must(err)
+	u.restartUpgraded()
+	u.resumeWrites()
 	for i, p := range pinned {
 		u.judgePoint(u.site.Targets[i%3], p)
 	}
@@ -148,7 +140,7 @@ func TestUpgradeFifthReleaseKeepsPacksBetweenHoles(t *testing.T) {
 
 // Under the released version, the serving node releases the first half of the disk, and skips sequential
 // writes to the second. Only the history then has those blocks.
-func TestUpgradeFifthReleaseKeepsReleasedAndSkippedBlocks(t *testing.T) {
+func TestOldReleaseKeepsReleasedAndSkippedBlocks(t *testing.T) {
 	const half, piece = 32 << 20, 128 << 10
 	bin := installRelease(t, "0.5.0")
 	b := newModelBedOf(t, bin, 2*half>>20, 9<<10) // A smaller file system gets a journal that is too small for skips.
@@ -210,23 +202,19 @@ func TestUpgradeFifthReleaseKeepsReleasedAndSkippedBlocks(t *testing.T) {
 		t.Fatalf("the log has skipped blocks: %t; the first half is released: %t", skips, isReleased())
 	}
 
-	u.install("redoubtd")
-	for _, n := range append([]*site.Node{serving}, b.otherNodes()...) {
-		u.reload(n)
-		b.awaitStandby() // It also fails if another node has taken over.
-		c := b.connect(serving)
-		b.holds(c, b.want, "after the upgrade of "+n.Name)
-		b.rewrite(c, half-1<<20, half+1<<20) // with parts of released and skipped blocks
-		b.must(c.Close())
-	}
-	u.reload(b.site.Source)
-	u.install("redoubt")
+	u.restartUpgraded()
+	b.awaitStandby() // It also fails if another node has taken over.
+	c := b.connect(serving)
+	b.holds(c, b.want, "after the upgrade")
+	b.rewrite(c, half-1<<20, half+1<<20) // with parts of released and skipped blocks
+	b.holds(c, b.want, "after new writes")
+	b.must(c.Close())
 	b.must(b.site.Call(b.ctx, serving, nil, "failback", groupName, "--all-steps"))
 	b.hostHolds()
 }
 
 // A copy keeps the addresses that the released version gave it, and the stored rules apply at its next start.
-func TestUpgradeFifthReleaseKeepsAddressRules(t *testing.T) {
+func TestOldReleaseKeepsAddressRules(t *testing.T) {
 	const siteRule, assigned, changed = "subnet.10.0.0.0/24=10.1.0.0/24", "address.10.0.0.5=10.1.0.7", "address.10.0.0.5=10.1.0.9"
 	bin := installRelease(t, "0.5.0")
 	h := homeBed{hypervisorBed: newHypervisorBedOf(t, bin, virt.NewHost(t), virt.NewHost(t))}
@@ -248,12 +236,8 @@ func TestUpgradeFifthReleaseKeepsAddressRules(t *testing.T) {
 	}
 	checkCopy()
 
-	b.must(installProgram(b.ctx, filepath.Join(binDir, "redoubtd"), bin))
-	for _, n := range append(b.site.Targets[:3:3], b.site.Source) {
-		u.reload(n)
-		checkCopy()
-	}
-	b.must(installProgram(b.ctx, filepath.Join(binDir, "redoubt"), bin))
+	u.restartUpgraded()
+	checkCopy()
 	startedAgain(b.away, func() { b.away.KillQEMU("vm1") })
 	checkCopy()
 

@@ -17,7 +17,8 @@ import (
 )
 
 // These tests cover what version 0.4.0 was the first to store. The test of a protected server's
-// records is in cmd/redoubt, beside the simulated server.
+// records is in cmd/redoubt, beside the simulated server. Those named TestOldRelease build that
+// version, because a stored site (see stored_test.go) cannot hold what they check.
 
 // Each version takes production over from the other, and loses no flushed write.
 func TestUpgradeKeepsProduction(t *testing.T) {
@@ -47,14 +48,7 @@ func TestUpgradeKeepsProduction(t *testing.T) {
 	first.Kill()
 	second.Kill()
 	b.must(second.Start())
-	// A standby that has just started gives the serving node 30 seconds to start too.
-	_, err := b.site.Wait(b.ctx, second, 2*patience, "the takeover", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
-		if g.GetProduction().GetNode() != second.Name {
-			return errors.New(g.GetProduction().String())
-		}
-		return nil
-	})
-	b.must(err)
+	b.awaitLateTakeover(second)
 	takeOver(second)
 
 	// The third node, which is still old, is the only one that can become the standby.
@@ -89,45 +83,73 @@ func TestUpgradeKeepsProduction(t *testing.T) {
 	b.must(c.Close())
 	b.must(b.site.Call(b.ctx, first, nil, "failback", groupName, "--all-steps"))
 	home := b.served(b.site.Source)
-	c, err = nbdclient.Dial(b.ctx, nbdclient.Options{Socket: home.Socket, Export: home.Export})
+	c, err := nbdclient.Dial(b.ctx, nbdclient.Options{Socket: home.Socket, Export: home.Export})
 	b.must(err)
 	b.checkWrites(c, true)
 	b.must(c.Close())
 }
 
-func TestUpgradeFourthReleaseKeepsAFolderArchive(t *testing.T) {
-	u := newUpgrade(t, "0.4.0")
-	folder, policy := u.TempDir(), filepath.Join(u.dir, "policy.yaml")
-	call := func(args ...string) { t.Helper(); u.must(u.site.Call(u.ctx, u.site.Targets[0], nil, args...)) }
-	status := func() *adminv1.GetArchiveResponse {
-		r := &adminv1.GetArchiveResponse{}
-		u.must(u.site.Call(u.ctx, u.site.Targets[0], r, "archive", "status", groupName))
-		return r
+// awaitLateTakeover waits for a standby that has just started, and so gives the serving node 30 seconds to start too.
+func (b *bed) awaitLateTakeover(standby *site.Node) {
+	b.Helper()
+	_, err := b.site.Wait(b.ctx, standby, 2*patience, "the takeover", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+		if g.GetProduction().GetNode() != standby.Name {
+			return errors.New(g.GetProduction().String())
+		}
+		return nil
+	})
+	b.must(err)
+}
+
+func (u *upgrade) archiveStatus() *adminv1.GetArchiveResponse {
+	u.Helper()
+	r := &adminv1.GetArchiveResponse{}
+	u.must(u.site.Call(u.ctx, u.site.Targets[0], r, "archive", "status", groupName))
+	return r
+}
+
+// archiveBySchedule sets up an archive with tiers in a new folder, and waits for its first point.
+func (u *upgrade) archiveBySchedule(folder string) {
+	u.Helper()
+	policy := filepath.Join(u.dir, "policy.yaml")
+	u.must(os.WriteFile(policy, []byte("name: vault\narchive: {keep_daily: 2, keep_weekly: 2, keep_monthly: 3}\n"), 0o600))
+	u.must(os.Mkdir(folder, 0o700))
+	for _, args := range [][]string{{"key", "verify", "--key", u.site.RecoveryKey()}, {"policy", "put", policy}, {"archive", "setup", "--bucket", folder}} {
+		u.must(u.site.Call(u.ctx, u.site.Targets[0], nil, args...))
 	}
+	u.eventually("an archived point", func() bool { return len(u.archiveStatus().Points) > 0 })
+}
+
+// judgeArchived restores a point with only the folder and the recovery key, and compares it with the model.
+func (u *upgrade) judgeArchived(folder string, p redoubt.Position) {
+	u.Helper()
+	dir := u.TempDir()
+	_, err := u.site.Run(u.ctx, "archive", "restore", groupName, "--at", p.String(), "--to", dir, "--bucket", folder, "--key", u.site.RecoveryKey())
+	u.must(errors.Join(err, u.state.Seek(p)))
+	for _, d := range u.disks {
+		u.must(u.state.Judge(d.ID, filepath.Join(dir, d.Name+".img")))
+	}
+}
+
+// A stored site cannot have an archived point that is still locked, or today's place in the schedule.
+func TestOldReleaseKeepsAFolderArchive(t *testing.T) {
+	u := newUpgrade(t, "0.4.0")
+	folder := filepath.Join(u.dir, "archive")
 	u.change(50)
 	first := u.safe()
-	call("key", "verify", "--key", u.site.RecoveryKey())
-	u.must(os.WriteFile(policy, []byte("name: vault\narchive: {keep_daily: 2, keep_weekly: 2, keep_monthly: 3}\n"), 0o600))
-	call("policy", "put", policy)
-	call("archive", "setup", "--bucket", folder)
-	u.until(func() bool { return len(status().Points) > 0 })
-	before := status()
-	monthly := before.Points[0]
+	u.archiveBySchedule(folder)
+	monthly := u.archiveStatus().Points[0]
 	if monthly.Point != first.String() || time.Until(monthly.LockedUntil.AsTime()) < 60*24*time.Hour {
 		t.Fatalf("the schedule has archived %v, want %s for three months", monthly, first)
 	}
 
-	stop := u.steadyLoad()
-	u.install("redoubtd")
-	for _, n := range append(u.site.Targets[:3:3], u.site.Source) {
-		u.node(n)
-	}
-	u.install("redoubt")
-	u.must(stop())
+	u.restartUpgraded()
+	u.resumeWrites()
+	u.change(50)
 	last := u.safe()
-	call("archive", "now", groupName, "--at", last.String(), "--keep", "2d", "--wait")
+	u.must(u.site.Call(u.ctx, u.site.Targets[0], nil, "archive", "now", groupName, "--at", last.String(), "--keep", "2d", "--wait"))
 
-	after := status()
+	after := u.archiveStatus()
 	if !slices.ContainsFunc(after.Points, func(p *adminv1.ArchivedPoint) bool { return equalMessages(p, monthly) }) {
 		t.Errorf("the archive has the points %v, want %v among them", after.Points, monthly)
 	}
@@ -136,18 +158,12 @@ func TestUpgradeFourthReleaseKeepsAFolderArchive(t *testing.T) {
 	}
 	explained, err := u.site.Run(u.ctx, "--socket", u.site.Targets[0].AdminSocket(), "policy", "show", "vault")
 	u.must(errors.Join(err, missingWords(explained, "keep_monthly: 3")))
-	for _, p := range []redoubt.Position{first, last} {
-		dir := u.TempDir()
-		_, err := u.site.Run(u.ctx, "archive", "restore", groupName, "--at", p.String(), "--to", dir, "--bucket", folder, "--key", u.site.RecoveryKey())
-		u.must(errors.Join(err, u.state.Seek(p)))
-		for _, d := range u.disks {
-			u.must(u.state.Judge(d.ID, filepath.Join(dir, d.Name+".img")))
-		}
-	}
+	u.judgeArchived(folder, first)
+	u.judgeArchived(folder, last)
 }
 
 // The guest's last changes are only in the bitmap that QEMU stores when the VM is shut down.
-func TestUpgradeFourthReleaseKeepsStoredBitmaps(t *testing.T) {
+func TestOldReleaseKeepsStoredBitmaps(t *testing.T) {
 	bin := installRelease(t, "0.4.0")
 	b := newCaptureBedWith(t, bin, 1, virt.Options{})
 	b.protectWithData("qcow2", "qcow2")

@@ -46,6 +46,16 @@ func lastRelease(t *testing.T) string {
 	return releases[len(releases)-1].version
 }
 
+// releasedBefore reports whether version a is older than version b.
+func releasedBefore(t *testing.T, a, b string) bool {
+	t.Helper()
+	releases := readReleases(t)
+	index := func(version string) int {
+		return slices.IndexFunc(releases, func(r release) bool { return r.version == version })
+	}
+	return index(a) < index(b)
+}
+
 // installRelease returns a new folder with the programs of a released version. The
 // test may replace them there with installProgram.
 func installRelease(t *testing.T, version string) string {

@@ -21,8 +21,37 @@ import (
 )
 
 func TestUpgradeKeepsSafeguards(t *testing.T) {
-	newSafeguardedUpgrade(t, lastRelease(t)).run()
+	u := newSafeguardedUpgrade(t, lastRelease(t))
+	u.run(func() {
+		stop := u.load(false)
+		u.install("redoubtd")
+		for _, n := range append(u.site.Targets[:3:3], u.site.Source) {
+			u.node(n)
+		}
+		u.install("redoubt")
+		u.must(stop())
+	})
 }
+
+// A stored site cannot have a bucket in S3, or requests and locks that are still in force.
+func TestOldReleasesKeepSafeguards(t *testing.T) {
+	for _, r := range readReleases(t) {
+		if releasedBefore(t, r.version, "0.3.0") || r.version == lastRelease(t) {
+			continue
+		}
+		t.Run(r.version, func(t *testing.T) {
+			u := newSafeguardedUpgrade(t, r.version)
+			u.run(func() {
+				u.restartUpgraded()
+				u.resumeWrites()
+				u.change(50)
+			})
+		})
+	}
+}
+
+// overflowingJournal is for replicateDamage.
+var overflowingJournal = site.Options{JournalMax: "8MiB", Segment: "1MiB", OnFull: "track"}
 
 // safeguardedUpgrade is an encrypted site to which the released programs gave a
 // possible-damage warning, an archive, a retention lock, pending requests and an
@@ -47,7 +76,9 @@ func newSafeguardedUpgrade(t *testing.T, version string) *safeguardedUpgrade {
 	t.Helper()
 	bin, server := installRelease(t, version), s3test.Start(t)
 	server.MakeBucket(t, archiveBucket, true)
-	b := newBedWith(t, site.Options{BinDir: bin, JournalMax: "8MiB", Segment: "1MiB", OnFull: "track"}, oracle.DefaultMix(),
+	o := overflowingJournal
+	o.BinDir = bin
+	b := newBedWith(t, o, oracle.DefaultMix(),
 		redoubt.Disk{ID: 1, Name: "a", Size: 4 << 20}, redoubt.Disk{ID: 2, Name: "b", Size: 1<<20 + 512})
 	u := &safeguardedUpgrade{
 		upgrade: &upgrade{b, bin},
@@ -59,7 +90,12 @@ func newSafeguardedUpgrade(t *testing.T, version string) *safeguardedUpgrade {
 	u.archivePoint(u.clean)
 	u.archivePoint(u.suspect)
 	u.archived = u.archivedPoints()
+	u.addSafeguards()
+	return u
+}
 
+// addSafeguards locks the retention, makes requests, and exports the event log.
+func (u *safeguardedUpgrade) addSafeguards() {
 	u.call(nil, "retention", "lock-settings", "--grace", "0s")
 	u.call(nil, "retention", "lock", groupName, "14d", "--yes")
 	u.lock = u.retention().Lock
@@ -70,21 +106,13 @@ func newSafeguardedUpgrade(t *testing.T, version string) *safeguardedUpgrade {
 	u.call(verified, "events", "verify")
 	u.eventAnchor, u.events = verified.Anchor, u.listEvents()
 	u.call(nil, "events", "export", filepath.Join(u.dir, "events.json"))
-	return u
 }
 
-// run upgrades the site node by node under load, checks that nothing has changed,
-// and then finishes with the new programs what the released ones began.
-func (u *safeguardedUpgrade) run() {
+// run upgrades the site, checks that nothing has changed, and then finishes with the new
+// programs what the released ones began.
+func (u *safeguardedUpgrade) run(upgradeSite func()) {
 	u.checkUnchanged() // shows that the checks expect what the release does
-
-	stop := u.load(false)
-	u.install("redoubtd")
-	for _, n := range append(u.site.Targets[:3:3], u.site.Source) {
-		u.node(n)
-	}
-	u.install("redoubt")
-	u.must(stop())
+	upgradeSite()
 	last := u.safe()
 	u.judgeSource()
 	u.checkUnchanged()
@@ -130,7 +158,7 @@ func (u *safeguardedUpgrade) replicateDamage() {
 	// The sender stops a moment after the pause. After a restart, it cannot ship another write.
 	u.must(u.site.Source.Stop(patience))
 	u.restartSource()
-	disk, data := u.clients()[1], noise(u.bed, 256<<10)
+	disk, data := u.clients()[1], bytes.Repeat(noise(u.bed, 64), 4<<10)
 	u.until(func() bool {
 		u.must(disk.Write(data, 0, false))
 		return u.sourceGroup().GetOverflow() != nil
@@ -238,13 +266,15 @@ func (u *safeguardedUpgrade) retention() *adminv1.GetRetentionResponse {
 	return r
 }
 
+// describeLock leaves out which points are locked, because that changes with time.
+func describeLock(l *adminv1.RetentionLock) string {
+	return fmt.Sprintln(l.GetPeriod().AsDuration(), l.GetFirmPeriod().AsDuration(), l.GetPolicy(), l.GetBy())
+}
+
 func (u *safeguardedUpgrade) checkLock() {
 	u.Helper()
-	// The number of locked points is left out, because it grows with time.
-	describe := func(l *adminv1.RetentionLock) string {
-		return fmt.Sprintln(l.GetPeriod().AsDuration(), l.GetFirmPeriod().AsDuration(), l.GetPolicy(), l.GetBy(), l.GetOldest().AsTime())
-	}
-	if got := u.retention().Lock; describe(got) != describe(u.lock) || got.GetPoints() == 0 {
+	got := u.retention().Lock
+	if describeLock(got) != describeLock(u.lock) || !proto.Equal(got.GetOldest(), u.lock.GetOldest()) || got.GetPoints() == 0 {
 		u.Fatalf("the lock is %v, want %v", got, u.lock)
 	}
 	u.refused(u.site.Targets[0], "lock", "group", "unprotect", groupName, "--delete-points")
@@ -291,11 +321,15 @@ func (u *safeguardedUpgrade) makeRequests() {
 	u.unpin, u.settings = requests[0], requests[1]
 }
 
+// describeRequest leaves out the summary, which may be reworded, and what changes with time.
+func describeRequest(r *adminv1.HeldRequest) string {
+	return fmt.Sprintln(r.Id, r.Method, r.Object, r.By, r.Created.AsTime(), r.Agreed)
+}
+
 func (u *safeguardedUpgrade) checkRequests() {
 	u.Helper()
-	// The summary may be reworded, and the due time moves while the site has no leader.
 	describe := func(r *adminv1.HeldRequest) string {
-		return fmt.Sprintln(r.Id, r.Method, r.Object, r.By, r.Created.AsTime(), r.State, r.Agreed, r.MayApprove, r.ApprovalsMissing)
+		return fmt.Sprintln(describeRequest(r), r.State, r.MayApprove, r.ApprovalsMissing)
 	}
 	got := u.pending(2)
 	for i, want := range []*adminv1.HeldRequest{u.unpin, u.settings} {
