@@ -150,7 +150,7 @@ function Subject({ of }: { of: string }) {
 
 function Line({ event }: { event: Entry }) {
   const [open, setOpen] = useState(false);
-  const { seq, time, kind, action, object, person, outcome, text, hint, oldValue, newValue, node, codes, hash } = event;
+  const { seq, time, kind, action, object, person, outcome, hint, oldValue, newValue, node, codes, hash } = event;
   const state = kind === "health" ? newValue : outcome;
   return (
     <li>
