@@ -21,8 +21,6 @@ import (
 	"github.com/redoubt-dr/redoubt/target/shards"
 )
 
-func everyShard(segment.Info) bool { return true }
-
 // manifest returns a segment or pack as the first running node knows it.
 func (f *feed) manifest(e redoubt.Epoch, ordinal uint64) (index.Series, *catalog.Segment) {
 	c := f.s.up().node.Catalog()

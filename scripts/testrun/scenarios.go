@@ -42,7 +42,32 @@ var scenarios = []*group{
 		code: []string{
 			"internal/base/handover/", "internal/daemon/daemon.go", "internal/daemon/restart.go", "internal/daemon/shutdown.go",
 			"internal/daemon/cleanup.go", "internal/daemon/source.go", "internal/daemon/target.go", "internal/site/config/", "source/handover.go",
-			"source/stop.go", "blockdev/handover", "cmd/redoubtd/",
+			"source/stop.go", "blockdev/server.go", "cmd/redoubtd/",
+		},
+	},
+	{
+		name: "The sites that each release stored",
+		tier: system,
+		tests: map[string]string{"systest": `TestStoredCompaction TestStoredEnrolment TestStoredHistory TestStoredProduction TestStoredSafeguards
+			TestStoredStandbyLog`},
+		code: []string{
+			"journal/", "source/", "ship/", "target/", "cluster/", "compare/", "policy/", "timeline/", "internal/archive/", "internal/base/cryptfs/",
+			"internal/base/jsonfile/", "internal/base/pki/", "internal/base/secret/", "internal/daemon/groups/", "internal/disk/digest/",
+			"internal/disk/trust/", "internal/install/enrol/", "internal/monitor/events/", "internal/relay/spool/", "internal/safeguard/",
+			"internal/site/document/", "systest/stored", "systest/testdata/stored/", releasesFile,
+		},
+	},
+	{
+		name: "Upgrading a running site from the last release",
+		tier: system,
+		tests: map[string]string{"systest": `TestUpgradeAfterKill TestUpgradeEnrolledAfterKill TestUpgradeEnrolledByReload TestUpgradeKeepsProduction
+			TestUpgradeKeepsSafeguards TestUpgradeKeepsShares TestUpgradeKeepsStoredChecksums TestUpgradeRelayFirst TestUpgradeSourceFirst
+			TestUpgradeTargetsFirst`},
+		code: []string{
+			"ship/", "cluster/", "compare/", "source/shares.go", "target/digests.go", "target/export/", "target/peers/", "target/shards/",
+			"internal/base/handover/", "internal/base/netmux/", "internal/base/oldpeer/", "internal/base/rpc/", "internal/base/version/",
+			"internal/base/wire/", "internal/daemon/restart.go", "internal/disk/digest/", "internal/install/enrol/", "internal/relay/",
+			"internal/safeguard/", "internal/share/sharing/", "systest/upgrade", releasesFile,
 		},
 	},
 	{

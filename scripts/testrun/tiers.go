@@ -71,11 +71,11 @@ func withLibvirt(code ...string) []string {
 // with real daemons are in scenarios.go.
 var tiers = append([]*group{
 	{
-		name: "End-to-end scenarios that need nothing but the two programs, and tests of the test code",
+		name: "Scenarios that need only the two programs, and tests of the test code",
 		tier: unit,
 		tests: map[string]string{
 			"systest": `TestCancelledFailover TestCorpusJudgeSeesDifferences TestEnrolment TestEveryBreakageApplies
-				TestEveryReleaseHasUpgradeTests TestGroupByCommands TestLostJournal TestOnlyTheExpectedFailureIsADetection
+				TestGroupByCommands TestLostJournal TestOnlyTheExpectedFailureIsADetection
 				TestPlannedFailover TestPolicyFromPutToDelete TestReceiptFollowsThePoint TestReverseShipsWhatDiffers`,
 		},
 	},
@@ -176,34 +176,28 @@ var tiers = append([]*group{
 			"internal/daemon/service/failover_poweroff.go", "internal/server/register/", "cmd/redoubt/vcenter", "cmd/redoubt/hostinstallvcenter.go",
 		},
 	},
+	// These build their release, so CI does not run them. It opens the stored sites instead.
 	{
-		name:  "What version 0.5.0 was the first to store, in this group and the next four",
-		tier:  system,
-		tests: map[string]string{"systest": `TestUpgradeFifthReleaseKeepsPacksBetweenHoles`},
-		code:  []string{"target/segment/", "target/gc/", "target/thin/", "target/view/", "target/index/", "target/packs.go", "cluster/catalog/"},
-	},
-	{
-		tier:  system,
-		tests: map[string]string{"systest": `TestUpgradeFifthReleaseKeepsReleasedAndSkippedBlocks`},
-		code:  []string{"target/export/"},
-	},
-	{
-		tier: system,
+		name: "What earlier releases store with root, libvirt, a server or an S3 server",
+		tier: long,
 		tests: map[string]string{
-			"cmd/redoubt":            `TestUpgradeFifthReleaseContinuesAfterAReboot`,
+			"cmd/redoubt":            `TestUpgradeFourthReleaseKeepsAServer TestUpgradeFifthReleaseContinuesAfterAReboot TestUpgradeFifthReleaseKeepsVCenter`,
 			"internal/server/reboot": `TestUpgradeFifthReleaseKeepsEvidence`,
+			"systest": `TestOldReleaseIsCompacted TestOldReleaseKeepsAFolderArchive TestOldReleaseKeepsAddressRules TestOldReleaseKeepsEnrolment
+				TestOldReleaseKeepsPacksBetweenHoles TestOldReleaseKeepsReleasedAndSkippedBlocks TestOldReleaseKeepsStoredBitmaps
+				TestOldReleasesKeepSafeguards`,
 		},
-		code: []string{"internal/server/reboot/", "internal/server/agent/", "internal/server/rounds/", "internal/disk/capture/", "source/capture", "internal/vm/readdress/"},
 	},
 	{
-		tier:  system,
-		tests: map[string]string{"cmd/redoubt": `TestUpgradeFifthReleaseKeepsVCenter`},
-		code:  []string{"internal/vcenter/", "cmd/redoubt-vcenter/", "internal/safeguard/keyring/", "internal/base/secret/"},
+		name:  "Refusing the daemons of an earlier release",
+		tier:  long,
+		tests: map[string]string{"systest": `TestOldPeersAreRefused`},
 	},
 	{
+		name:  "Upgrading a Proxmox node",
 		tier:  platform,
-		tests: map[string]string{"systest": `TestUpgradeFifthReleaseKeepsAddressRules`},
-		code:  []string{"internal/vm/addressplan/", "internal/vm/readdress/", "internal/vm/dispatch/", "internal/daemon/service/addresses.go"},
+		tests: map[string]string{"systest": `TestUpgradeKeepsAProxmoxVM`},
+		code:  []string{releasesFile, "internal/vm/proxmox/", "internal/vm/move/record.go", "internal/vm/move/proxmox", "internal/vm/runner/record.go", "source/capturestate.go"},
 	},
 	{
 		name:  "The site file",
@@ -394,8 +388,7 @@ var tiers = append([]*group{
 			TestCaptureFencesAStartInProgress TestCaptureMovesOnlyChanges TestCaptureFollowsAnExtentFile TestCaptureNoticesInterference TestCaptureReportsAPendingChangeOfImage
 			TestCaptureFailsBackARemovedDisk TestCaptureNoticesAnEarlierReplacement TestCaptureNoticesDamageToAMergedImage
 			TestCaptureNoticesADamagedCopy TestCaptureNoticesADiscard TestCaptureDoubtsAnUnverifiedChange TestCaptureTrustsAShortLivedOverlay TestCaptureNoticesAWriteBeforeAPivot TestCaptureNoticesDivertedDisks TestCaptureNoticesWritesDuringReverse
-			TestCaptureWatchesWithoutLibvirt TestCaptureReportsMisplacedDisks TestCaptureSparesAnExcludedImage TestCaptureSparesTheGuest
-			TestUpgradeFourthReleaseKeepsStoredBitmaps`},
+			TestCaptureWatchesWithoutLibvirt TestCaptureReportsMisplacedDisks TestCaptureSparesAnExcludedImage TestCaptureSparesTheGuest`},
 		sample: "TestCaptureMovesOnlyChanges",
 		code: []string{
 			"source/capture", "source/lastcut", "source/trust.go", "internal/vm/home/tracking", "internal/vm/libvirt/poweroff", "internal/vm/hostcluster/", "internal/disk/capture/", "internal/disk/nbdclient/", "internal/vm/snapshot/",
