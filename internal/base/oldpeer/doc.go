@@ -5,8 +5,9 @@
 // state nothing, and 0.6.0 must still be accepted. So the Screen probes a silent peer: it connects to
 // that peer's port, and looks whether its admin API has a procedure that came with 0.6.0.
 //
-//   - Only a fresh probe that has reached the holder of the same key leads to a refusal. So a peer
-//     is accepted as soon as it is upgraded, and a rescue system is not taken for its host.
+//   - Only a probe that has reached the holder of the same key leads to a refusal, so a rescue system
+//     is not taken for its host. The refusal holds until the next probe ends. A refused peer starts one
+//     when it connects, so it is accepted as soon as it is upgraded.
 //   - A peer that cannot be probed is accepted. The probe is repeated while the peer has connections,
 //     and they are closed if it turns out to be too old.
 //   - Once version.OldestPeer is after 0.6.0, silence is evidence enough, and the probe can be deleted.

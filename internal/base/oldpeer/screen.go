@@ -20,7 +20,7 @@ import (
 
 const (
 	probeTimeout = 10 * time.Second
-	// probeWait is how long a connection waits for a probe. It is well within the peer's timeout.
+	// probeWait is how long after its start connections wait for a probe. It is well within the peer's timeout.
 	probeWait = 2 * time.Second
 	// memory is how long a peer without connections is remembered, and so how long a refusal is listed.
 	memory = 3 * time.Minute
@@ -59,7 +59,7 @@ type peerState struct {
 	redial  Route // of the last connection that this daemon opened
 
 	stopProbing context.CancelFunc // nil unless probeUntilKnown runs
-	probed      chan struct{}      // closed after that run's first probe
+	probed      chan struct{}      // closed after that run's first probe, or after probeWait
 }
 
 // NewScreen returns a Screen that must be closed. routes returns the ways to the port of a peer
@@ -94,7 +94,6 @@ func (s *Screen) Admit(ctx context.Context, c pki.Contact) (release func(), err 
 	if probed != nil {
 		select {
 		case <-probed:
-		case <-time.After(probeWait):
 		case <-ctx.Done():
 			release()
 			return nil, ctx.Err()
@@ -126,7 +125,7 @@ func (s *Screen) register(c *pki.Contact) (p *peerState, probed <-chan struct{})
 	if c.Redial != nil {
 		p.redial = c.Redial
 	}
-	if firstRoute || p.verdict == beforeLastSilent {
+	if firstRoute && p.verdict == inconclusive {
 		p.verdict = notProbed
 	}
 	if firstRoute || p.stopProbing == nil {
@@ -153,7 +152,9 @@ func (s *Screen) startProbing(key peerKey, p *peerState) {
 	p.stopProbing, p.probed = cancel, probed
 	s.probes.Go(func() {
 		defer cancel()
-		s.probeUntilKnown(ctx, key, p, sync.OnceFunc(func() { close(probed) }))
+		endWait := sync.OnceFunc(func() { close(probed) })
+		defer time.AfterFunc(probeWait, endWait).Stop()
+		s.probeUntilKnown(ctx, key, p, endWait)
 	})
 }
 

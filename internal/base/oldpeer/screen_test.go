@@ -35,6 +35,7 @@ type bed struct {
 
 	upgraded  atomic.Bool // to 0.6.0
 	reachable atomic.Bool
+	filtered  atomic.Bool // a firewall drops the packets to the host
 }
 
 func must(t *testing.T, err error) {
@@ -52,6 +53,9 @@ func newBed(t *testing.T) *bed {
 	b.serveAdmin(b.hostPort.Listener(netmux.ProtoAdmin))
 	b.reachable.Store(true)
 	route := func(ctx context.Context) (net.Conn, error) {
+		if b.filtered.Load() {
+			<-ctx.Done()
+		}
 		if !b.reachable.Load() {
 			return nil, redoubt.ErrUnavailable
 		}
@@ -129,6 +133,23 @@ func TestEarlierVerdictRefusesNobody(t *testing.T) {
 	_, err := b.screen.Admit(t.Context(), contact(b.hostCred))
 	must(t, err)
 	b.lists(Peer{host, "version 0.6.0 or older", false})
+}
+
+func TestSlowProbeAdmitsNoRefusedPeer(t *testing.T) {
+	b := newBed(t)
+	for _, filtered := range []bool{false, true} {
+		b.filtered.Store(filtered)
+		if _, err := b.screen.Admit(t.Context(), contact(b.hostCred)); !errors.Is(err, version.ErrTooOld) {
+			t.Fatalf("filtered=%v: got %v, want a refusal", filtered, err)
+		}
+	}
+	next := contact(b.hostCred)
+	_, probed := b.screen.register(&next)
+	select {
+	case <-probed:
+	default:
+		t.Error("a later connection waits for the same probe again")
+	}
 }
 
 func TestRescueSystemIsNotTakenForItsHost(t *testing.T) {
