@@ -19,7 +19,7 @@ const (
 var (
 	errShunned = errors.New("the relay delivered no writes although the secondary site is reachable; it will be tried again later")
 	errSecond  = errors.New("another host with the same identity is using the relay")
-	errOlder   = errors.New("the node that owns the group runs an older version, which does not accept writes from a relay")
+	errOlder   = errors.New("the secondary site does not accept writes from a relay until all of its nodes have been running together")
 )
 
 // patience times relays that do not deliver. Only the time counts in which the secondary would take it.

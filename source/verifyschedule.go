@@ -203,7 +203,7 @@ func (v *verifier) tellStandings(ctx context.Context) {
 	for v.news.Wait(ctx, nil) {
 		for retry := (backoff.Delay{Min: 50 * time.Millisecond, Max: maxVerifyRetry}); ctx.Err() == nil; {
 			err := v.host.verifying.standing.do(ctx, func() error { return v.tellStanding(ctx) })
-			if err == nil || errors.Is(err, redoubt.ErrVersion) {
+			if err == nil {
 				break
 			}
 			select {

@@ -162,8 +162,8 @@ func (v *Survey) nextBatch(ctx context.Context, e redoubt.Epoch) (missing []uint
 	for left := len(held); left > 0 && slices.Max(needed) > 0; left-- {
 		a := <-answers
 		_, member := v.site.o.Catalog.Node(a.node)
-		// A node that is too old for the question, or cannot open files now, has lost nothing.
-		trustManifest := member && (errors.Is(a.err, redoubt.ErrNotFound) || redoubt.IsExhausted(a.err))
+		// A node that cannot open files now has lost nothing.
+		trustManifest := member && redoubt.IsExhausted(a.err)
 		if a.err != nil && !trustManifest {
 			v.failed[a.node]++
 			continue
