@@ -28,7 +28,13 @@ func TestOldPeersAreRefused(t *testing.T) {
 	t.Log("a reload does not skip a release")
 	u.install("redoubtd")
 	u.must(t1.Signal(reloadSignal))
-	u.awaitLog(t1, "upgrade the whole site to 0.6.0 first")
+	const step = "upgrade the whole site to 0.6.0 first"
+	u.awaitLog(t1, step)
+	u.install("redoubt")
+	found, _ := u.doctor(t1)
+	if !strings.Contains(fmt.Sprint(found), step) {
+		t.Errorf("doctor does not name the step: %v", found)
+	}
 
 	t.Log("a new host refuses the old relay and the old nodes")
 	image := filepath.Join(t.TempDir(), "image")

@@ -19,6 +19,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
+	"github.com/redoubt-dr/redoubt/internal/base/oldpeer"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/version"
 	"github.com/redoubt-dr/redoubt/internal/relay/tunnel"
@@ -61,7 +62,7 @@ func (v *Visit) Run(ctx context.Context) (Findings, *adminv1.GetStatusResponse) 
 	if err != nil {
 		own = v.noAnswer(ctx, err)
 	} else {
-		own = slices.Concat(Passed(Daemon, "redoubtd has been running since %s", st.GetNode().GetStarted().AsTime().Format(time.RFC3339)), v.daemonVersion(st))
+		own = slices.Concat(Passed(Daemon, "redoubtd has been running since %s", st.GetNode().GetStarted().AsTime().Format(time.RFC3339)), v.daemonVersion(ctx, st))
 		if reported, err = v.diagnose(ctx); err != nil {
 			own = slices.Concat(own, NotDiagnosed(err), FromStatus(st))
 		}
@@ -100,8 +101,15 @@ func NotDiagnosed(err error) Findings {
 	return Found(Daemon, Problem, "redoubtd did not finish its checks: "+errtext.Describe(err), "read its log with journalctl -u redoubtd")
 }
 
-func (v *Visit) daemonVersion(st *adminv1.GetStatusResponse) Findings {
+func (v *Visit) daemonVersion(ctx context.Context, st *adminv1.GetStatusResponse) Findings {
 	running := st.GetNode().GetVersion()
+	if socket, local := strings.CutPrefix(v.Daemon.Target(), "unix:"); local && running != version.String() {
+		ctx, cancel := context.WithTimeout(ctx, statusLimit)
+		defer cancel()
+		if err := oldpeer.CheckRunning(ctx, socket, running); err != nil {
+			return Failed(Versions, Problem, err, redoubt.Hint(err))
+		}
+	}
 	if v.ConfigPath == "" || running == version.String() {
 		return CompareVersions("redoubtd", running)
 	}

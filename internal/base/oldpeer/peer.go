@@ -1,6 +1,7 @@
 package oldpeer
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
@@ -38,9 +39,22 @@ func refusal(p Peer, self string, oldest version.Release) error {
 
 // Fix says how a refused peer gets back into the site.
 func Fix(p Peer) string {
-	fix := "upgrade " + p.Name + " one release at a time, or stop its redoubtd, install the latest version and start it again"
+	fix := fmt.Sprintf("upgrade %s to %s, one release at a time", p.Name, version.OldestPeer())
 	if p.Role == pki.RoleSource {
 		fix += "; if it is a rescue system, build a new image"
 	}
 	return fix + "; see " + Guide
+}
+
+// CheckRunning returns an error if this program may not replace the daemon at an admin socket while it
+// runs, because that would skip a release. reported is the version in that daemon's status.
+func CheckRunning(ctx context.Context, socket, reported string) error {
+	if !tooOld(ctx, socket, reported) {
+		return nil
+	}
+	oldest := version.OldestPeer()
+	text := fmt.Sprintf("the running redoubtd has version %s, and version %s can replace only %s or later while it runs", reported, version.Current(), oldest)
+	hint := fmt.Sprintf("upgrade the whole site to %s first, one release at a time; or stop redoubtd on every computer, upgrade them all and start them again. "+
+		"Until you install the earlier version here again, a restart or a reboot cuts this computer off from the site; see %s", oldest, Guide)
+	return &redoubt.Error{Op: "reload", Err: redoubt.NewRemoteError(text, version.ErrTooOld), Hint: hint}
 }

@@ -27,6 +27,7 @@ type verdict int
 
 const (
 	notProbed verdict = iota
+	noRoute           // no address is known, as while a node that has just started reads its catalog
 	inconclusive
 	isLastSilent
 	beforeLastSilent
@@ -37,6 +38,9 @@ type Route func(context.Context) (net.Conn, error)
 
 // probe examines the holder of key, if one of the routes leads to it.
 func probe(ctx context.Context, cred *pki.Credentials, key pki.Fingerprint, routes []Route) verdict {
+	if len(routes) == 0 {
+		return noRoute
+	}
 	c, err := netmux.Race(ctx, routes, func(ctx context.Context, route Route) (net.Conn, error) {
 		raw, err := route(ctx)
 		if err != nil {
@@ -88,10 +92,10 @@ func examine(ctx context.Context, c net.Conn) verdict {
 	return inconclusive
 }
 
-// TooOld reports whether the daemon at a unix socket of the admin API is too old to be replaced by this
+// tooOld reports whether the daemon at a unix socket of the admin API is too old to be replaced by this
 // program while it runs. reported is the version in its status, which a packager may have chosen freely
 // and which the first releases lack. So up to 0.6.0, the probe decides.
-func TooOld(ctx context.Context, socket, reported string) bool {
+func tooOld(ctx context.Context, socket, reported string) bool {
 	c, err := new(net.Dialer).DialContext(ctx, "unix", socket)
 	if err != nil {
 		return false

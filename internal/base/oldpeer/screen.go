@@ -125,10 +125,11 @@ func (s *Screen) register(c *pki.Contact) (p *peerState, probed <-chan struct{})
 	if c.Redial != nil {
 		p.redial = c.Redial
 	}
-	if firstRoute && p.verdict == inconclusive {
+	mayHaveNewRoute := firstRoute || p.verdict == noRoute
+	if mayHaveNewRoute && p.verdict != beforeLastSilent {
 		p.verdict = notProbed
 	}
-	if firstRoute || p.stopProbing == nil {
+	if mayHaveNewRoute || p.stopProbing == nil {
 		s.startProbing(key, p)
 	}
 	if p.verdict == inconclusive { // A firewall must not delay every connection.
@@ -194,7 +195,7 @@ func (s *Screen) record(ctx context.Context, p *peerState, found verdict) (again
 		if c.Release.Known() {
 			continue
 		}
-		again = found == inconclusive
+		again = found == inconclusive || found == noRoute
 		if admitted {
 			inUse = append(inUse, c)
 		}

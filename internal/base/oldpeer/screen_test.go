@@ -152,6 +152,24 @@ func TestSlowProbeAdmitsNoRefusedPeer(t *testing.T) {
 	}
 }
 
+func TestPeerIsRefusedOnceItsAddressIsKnown(t *testing.T) {
+	b := newBed(t)
+	var known atomic.Bool
+	routes := b.screen.routes
+	b.screen.routes = func(peer pki.Identity, remote net.Addr) []Route {
+		if !known.Load() {
+			return nil
+		}
+		return routes(peer, remote)
+	}
+	_, err := b.screen.Admit(t.Context(), contact(b.hostCred))
+	must(t, err)
+	known.Store(true)
+	if _, err := b.screen.Admit(t.Context(), contact(b.hostCred)); !errors.Is(err, version.ErrTooOld) {
+		t.Fatalf("got %v, want a refusal", err)
+	}
+}
+
 func TestRescueSystemIsNotTakenForItsHost(t *testing.T) {
 	b := newBed(t)
 	_, err := b.screen.Admit(t.Context(), contact(b.issue(host)))
@@ -214,18 +232,18 @@ func TestBothEndsStateTheirRelease(t *testing.T) {
 func TestTooOld(t *testing.T) {
 	b := newBed(t)
 	socket := filepath.Join(t.TempDir(), "s")
-	if TooOld(t.Context(), socket, "0.5.0") {
+	if tooOld(t.Context(), socket, "0.5.0") {
 		t.Error("a daemon that does not run is too old")
 	}
 	l, err := net.Listen("unix", socket)
 	must(t, err)
 	b.serveAdmin(l)
-	if !TooOld(t.Context(), socket, "8d06217f") {
+	if !tooOld(t.Context(), socket, "8d06217f") {
 		t.Error("a daemon from before 0.6.0 may be replaced")
 	}
 	b.upgraded.Store(true)
 	for _, reported := range []string{version.OldestPeer().String() + "-dev", "0.0.1", ""} {
-		if TooOld(t.Context(), socket, reported) {
+		if tooOld(t.Context(), socket, reported) {
 			t.Errorf("a recent daemon that reports the version %q is too old", reported)
 		}
 	}

@@ -39,7 +39,7 @@ func Addresses(c *catalog.Catalog, peer pki.Identity) (addrs []string) {
 func (s *assessor) refusedPeers() (out []health.Reason) {
 	for _, p := range s.node.Screen.Older() {
 		if p.Refused {
-			out = append(out, health.OldPeer.New(p.String(), p.Version, version.OldestPeer().String()).WithHint(oldpeer.Fix(p)))
+			out = append(out, health.OldPeer.New(p.String(), p.Version).WithHint(oldpeer.Fix(p)))
 		}
 	}
 	return out

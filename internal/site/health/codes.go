@@ -330,7 +330,7 @@ var (
 	NodeFailed = define("node-failed", Rising, "docs/guides/nodes.md",
 		"node {node} cannot store shards: {error}", "")
 	OldPeer = define("old-peer", Warning, "docs/guides/upgrade.md",
-		"{peer} is refused, because it runs {version}; it needs at least version {oldest}", "")
+		"{peer} is refused, because it runs {version}", "")
 	Exhausted = define("exhausted", Warning, "docs/reference/limits.md",
 		"redoubtd on {name} cannot open files or connections: {error}", "")
 	NodeExhausted = Exhausted.variant(Warning,
