@@ -133,12 +133,6 @@ func roundUp(n uint64) uint64 { return (n + overlayBlock - 1) / overlayBlock * o
 // Size returns the disk's size in bytes.
 func (o *Overlay) Size() uint64 { return o.size.Load() }
 
-// hasWritten reports whether a client has written to any of n bytes at off.
-func (o *Overlay) hasWritten(off, n uint64) bool {
-	_, ok := o.find(written, blocksOf(off, n))
-	return ok
-}
-
 // find returns the first run of blocks at p within r.
 func (o *Overlay) find(p place, r blockRun) (blockRun, bool) {
 	o.mu.RLock()

@@ -168,3 +168,9 @@ func FuzzParseAllocLog(f *testing.F) {
 		}
 	})
 }
+
+// hasWritten reports whether a client has written to any of n bytes at off.
+func (o *Overlay) hasWritten(off, n uint64) bool {
+	_, ok := o.find(written, blocksOf(off, n))
+	return ok
+}
