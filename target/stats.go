@@ -60,4 +60,3 @@ func Verify(fs vfs.FS, dir string) (Report, error) {
 	}
 	return r, nil
 }
-
