@@ -53,6 +53,9 @@ func ToConnect(procedure string, err error) error {
 	if waiting, ok := errors.AsType[*WaitingError](err); ok {
 		d.Request = waiting.Request
 	}
+	if unaccepted, ok := errors.AsType[*ConsentError](err); ok {
+		d.Consequences = unaccepted.Consequences
+	}
 	out := connect.NewError(connect.Code(c.Status), errors.New(err.Error()))
 	if det, derr := connect.NewErrorDetail(d); derr == nil {
 		out.AddDetail(det)
@@ -82,6 +85,9 @@ func FromConnect(target, procedure string, err error) error {
 		}
 		if d.GetRequest() != "" {
 			cause = &WaitingError{Request: d.GetRequest(), Err: cause}
+		}
+		if len(d.GetConsequences()) > 0 {
+			cause = &ConsentError{Consequences: d.GetConsequences(), Err: cause}
 		}
 		if ce.Meta().Get(unchangedHeader) == "true" {
 			cause = effect.Needless(cause)

@@ -16,7 +16,7 @@ import (
 )
 
 // Proxy returns a handler that makes calls of the Connect protocol, streams included, as calls
-// of c. It authenticates no caller. Of the headers only those of the protocol pass.
+// of c. It authenticates no caller. Of the headers only those of the protocol pass, and what the caller accepts.
 func (c *Client) Proxy() http.Handler {
 	proxy := &httputil.ReverseProxy{
 		Transport: c.tr,
@@ -26,7 +26,7 @@ func (c *Client) Proxy() http.Handler {
 				r.SetURL(base)
 			}
 			r.Out.Header = http.Header{}
-			for _, name := range []string{"Content-Type", "Accept-Encoding", "Connect-Protocol-Version", "Connect-Timeout-Ms"} {
+			for _, name := range []string{"Content-Type", "Accept-Encoding", "Connect-Protocol-Version", "Connect-Timeout-Ms", acceptHeader} {
 				r.Out.Header[name] = r.In.Header[name]
 			}
 		},

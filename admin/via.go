@@ -48,18 +48,21 @@ func Forward(ctx context.Context, node, target string, dial func(string) (*Clien
 
 // withVia returns ctx with what the header says.
 func withVia(ctx context.Context, h http.Header) context.Context {
-	ctx = withAsker(ctx, h)
+	ctx = withAccepted(withAsker(ctx, h), h)
 	if v := h.Get(viaHeader); v != "" {
 		return context.WithValue(ctx, viaKey{}, strings.SplitN(v, ",", maxVia))
 	}
 	return ctx
 }
 
-// outgoing names the forwarding nodes, and who asked them, in each call of a client, and translates
-// the errors of those without a stream.
+// outgoing names the forwarding nodes, who asked them, and what the caller accepts, in each call of a
+// client. It translates the errors of calls without a stream.
 type outgoing struct{ c *Client }
 
-func (o outgoing) name(h http.Header) {
+func (o outgoing) name(ctx context.Context, h http.Header) {
+	if accepted := Accepted(ctx); len(accepted) > 0 {
+		h.Set(acceptHeader, strings.Join(accepted, ","))
+	}
 	if o.c.via != "" {
 		h.Set(viaHeader, o.c.via)
 	}
@@ -71,7 +74,7 @@ func (o outgoing) name(h http.Header) {
 // WrapUnary is for calls with one request and one answer.
 func (o outgoing) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
-		o.name(req.Header())
+		o.name(ctx, req.Header())
 		resp, err := next(ctx, req)
 		if err != nil {
 			return nil, FromConnect(o.c.target, req.Spec().Procedure, err)
@@ -85,7 +88,7 @@ func (o outgoing) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 func (o outgoing) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
 	return func(ctx context.Context, spec connect.Spec) connect.StreamingClientConn {
 		conn := next(ctx, spec)
-		o.name(conn.RequestHeader())
+		o.name(ctx, conn.RequestHeader())
 		return conn
 	}
 }

@@ -1046,6 +1046,7 @@ type Group struct {
 	VmwareGuest       bool                   `protobuf:"varint,301,opt,name=vmware_guest,json=vmwareGuest,proto3" json:"vmware_guest,omitempty"` // at a target: the group is a server that is matched to a VM of vCenter
 	Way               *Way                   `protobuf:"bytes,140,opt,name=way,proto3" json:"way,omitempty"`                                     // unset if its host names no relay, or does not write
 	Shares            []*Share               `protobuf:"bytes,310,rep,name=shares,proto3" json:"shares,omitempty"`                               // at a source: the host's; at a target: the site's
+	Rollback          *UnfinishedRollback    `protobuf:"bytes,320,opt,name=rollback,proto3" json:"rollback,omitempty"`                           // at a target: set from the start of a rollback until the host writes again
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1458,6 +1459,74 @@ func (x *Group) GetShares() []*Share {
 	return nil
 }
 
+func (x *Group) GetRollback() *UnfinishedRollback {
+	if x != nil {
+		return x.Rollback
+	}
+	return nil
+}
+
+// UnfinishedRollback is a rollback that is under way or has stopped.
+type UnfinishedRollback struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Point         string                 `protobuf:"bytes,1,opt,name=point,proto3" json:"point,omitempty"` // a position
+	By            string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
+	Began         *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=began,proto3" json:"began,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnfinishedRollback) Reset() {
+	*x = UnfinishedRollback{}
+	mi := &file_admin_v1_admin_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnfinishedRollback) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnfinishedRollback) ProtoMessage() {}
+
+func (x *UnfinishedRollback) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_admin_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnfinishedRollback.ProtoReflect.Descriptor instead.
+func (*UnfinishedRollback) Descriptor() ([]byte, []int) {
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *UnfinishedRollback) GetPoint() string {
+	if x != nil {
+		return x.Point
+	}
+	return ""
+}
+
+func (x *UnfinishedRollback) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *UnfinishedRollback) GetBegan() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Began
+	}
+	return nil
+}
+
 // RetentionStatus says how thinning goes. GetRetention says more.
 type RetentionStatus struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
@@ -1475,7 +1544,7 @@ type RetentionStatus struct {
 
 func (x *RetentionStatus) Reset() {
 	*x = RetentionStatus{}
-	mi := &file_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_admin_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1487,7 +1556,7 @@ func (x *RetentionStatus) String() string {
 func (*RetentionStatus) ProtoMessage() {}
 
 func (x *RetentionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_admin_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1500,7 +1569,7 @@ func (x *RetentionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionStatus.ProtoReflect.Descriptor instead.
 func (*RetentionStatus) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RetentionStatus) GetPlans() uint64 {
@@ -1572,7 +1641,7 @@ type CopyProgress struct {
 
 func (x *CopyProgress) Reset() {
 	*x = CopyProgress{}
-	mi := &file_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_admin_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1584,7 +1653,7 @@ func (x *CopyProgress) String() string {
 func (*CopyProgress) ProtoMessage() {}
 
 func (x *CopyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_admin_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1597,7 +1666,7 @@ func (x *CopyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyProgress.ProtoReflect.Descriptor instead.
 func (*CopyProgress) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CopyProgress) GetDoneBytes() uint64 {
@@ -1657,7 +1726,7 @@ type Journal struct {
 
 func (x *Journal) Reset() {
 	*x = Journal{}
-	mi := &file_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_admin_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1669,7 +1738,7 @@ func (x *Journal) String() string {
 func (*Journal) ProtoMessage() {}
 
 func (x *Journal) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_admin_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1682,7 +1751,7 @@ func (x *Journal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Journal.ProtoReflect.Descriptor instead.
 func (*Journal) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Journal) GetUsedBytes() uint64 {
@@ -1771,7 +1840,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_admin_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1783,7 +1852,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_admin_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1796,7 +1865,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Link) GetConnected() bool {
@@ -1868,7 +1937,7 @@ type Redundancy struct {
 
 func (x *Redundancy) Reset() {
 	*x = Redundancy{}
-	mi := &file_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_admin_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1880,7 +1949,7 @@ func (x *Redundancy) String() string {
 func (*Redundancy) ProtoMessage() {}
 
 func (x *Redundancy) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_admin_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1893,7 +1962,7 @@ func (x *Redundancy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redundancy.ProtoReflect.Descriptor instead.
 func (*Redundancy) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Redundancy) GetData() uint32 {
@@ -1991,7 +2060,7 @@ type Healing struct {
 
 func (x *Healing) Reset() {
 	*x = Healing{}
-	mi := &file_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_admin_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2003,7 +2072,7 @@ func (x *Healing) String() string {
 func (*Healing) ProtoMessage() {}
 
 func (x *Healing) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_admin_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2016,7 +2085,7 @@ func (x *Healing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Healing.ProtoReflect.Descriptor instead.
 func (*Healing) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Healing) GetRepair() *Repair {
@@ -2054,7 +2123,7 @@ type Repair struct {
 
 func (x *Repair) Reset() {
 	*x = Repair{}
-	mi := &file_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_admin_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2066,7 +2135,7 @@ func (x *Repair) String() string {
 func (*Repair) ProtoMessage() {}
 
 func (x *Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_admin_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2079,7 +2148,7 @@ func (x *Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repair.ProtoReflect.Descriptor instead.
 func (*Repair) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Repair) GetMissingSegments() uint64 {
@@ -2187,7 +2256,7 @@ type Scrub struct {
 
 func (x *Scrub) Reset() {
 	*x = Scrub{}
-	mi := &file_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_admin_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2199,7 +2268,7 @@ func (x *Scrub) String() string {
 func (*Scrub) ProtoMessage() {}
 
 func (x *Scrub) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_admin_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2212,7 +2281,7 @@ func (x *Scrub) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrub.ProtoReflect.Descriptor instead.
 func (*Scrub) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Scrub) GetRunning() bool {
@@ -2316,7 +2385,7 @@ type ScrubFindings struct {
 
 func (x *ScrubFindings) Reset() {
 	*x = ScrubFindings{}
-	mi := &file_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_admin_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2328,7 +2397,7 @@ func (x *ScrubFindings) String() string {
 func (*ScrubFindings) ProtoMessage() {}
 
 func (x *ScrubFindings) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_admin_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2341,7 +2410,7 @@ func (x *ScrubFindings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubFindings.ProtoReflect.Descriptor instead.
 func (*ScrubFindings) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ScrubFindings) GetShards() uint64 {
@@ -2410,7 +2479,7 @@ type ScrubRequest struct {
 
 func (x *ScrubRequest) Reset() {
 	*x = ScrubRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_admin_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2422,7 +2491,7 @@ func (x *ScrubRequest) String() string {
 func (*ScrubRequest) ProtoMessage() {}
 
 func (x *ScrubRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_admin_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2435,7 +2504,7 @@ func (x *ScrubRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubRequest.ProtoReflect.Descriptor instead.
 func (*ScrubRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ScrubRequest) GetNode() string {
@@ -2463,7 +2532,7 @@ type ScrubResponse struct {
 
 func (x *ScrubResponse) Reset() {
 	*x = ScrubResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_admin_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2475,7 +2544,7 @@ func (x *ScrubResponse) String() string {
 func (*ScrubResponse) ProtoMessage() {}
 
 func (x *ScrubResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_admin_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2488,7 +2557,7 @@ func (x *ScrubResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubResponse.ProtoReflect.Descriptor instead.
 func (*ScrubResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ScrubResponse) GetNode() string {
@@ -2531,7 +2600,7 @@ type Promotion struct {
 
 func (x *Promotion) Reset() {
 	*x = Promotion{}
-	mi := &file_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_admin_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2543,7 +2612,7 @@ func (x *Promotion) String() string {
 func (*Promotion) ProtoMessage() {}
 
 func (x *Promotion) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_admin_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2556,7 +2625,7 @@ func (x *Promotion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promotion.ProtoReflect.Descriptor instead.
 func (*Promotion) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Promotion) GetPosition() *Position {
@@ -2650,7 +2719,7 @@ type Reverse struct {
 
 func (x *Reverse) Reset() {
 	*x = Reverse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_admin_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2662,7 +2731,7 @@ func (x *Reverse) String() string {
 func (*Reverse) ProtoMessage() {}
 
 func (x *Reverse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_admin_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2675,7 +2744,7 @@ func (x *Reverse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reverse.ProtoReflect.Descriptor instead.
 func (*Reverse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Reverse) GetConnected() bool {
@@ -2796,7 +2865,7 @@ type ClusterNode struct {
 
 func (x *ClusterNode) Reset() {
 	*x = ClusterNode{}
-	mi := &file_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_admin_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2808,7 +2877,7 @@ func (x *ClusterNode) String() string {
 func (*ClusterNode) ProtoMessage() {}
 
 func (x *ClusterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_admin_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2821,7 +2890,7 @@ func (x *ClusterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterNode.ProtoReflect.Descriptor instead.
 func (*ClusterNode) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ClusterNode) GetId() string {
@@ -3010,7 +3079,7 @@ type Histogram struct {
 
 func (x *Histogram) Reset() {
 	*x = Histogram{}
-	mi := &file_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_admin_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3022,7 +3091,7 @@ func (x *Histogram) String() string {
 func (*Histogram) ProtoMessage() {}
 
 func (x *Histogram) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_admin_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3035,7 +3104,7 @@ func (x *Histogram) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Histogram.ProtoReflect.Descriptor instead.
 func (*Histogram) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Histogram) GetSum() uint64 {
@@ -3062,7 +3131,7 @@ type HistogramBucket struct {
 
 func (x *HistogramBucket) Reset() {
 	*x = HistogramBucket{}
-	mi := &file_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_admin_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3074,7 +3143,7 @@ func (x *HistogramBucket) String() string {
 func (*HistogramBucket) ProtoMessage() {}
 
 func (x *HistogramBucket) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_admin_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3087,7 +3156,7 @@ func (x *HistogramBucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistogramBucket.ProtoReflect.Descriptor instead.
 func (*HistogramBucket) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *HistogramBucket) GetUpper() uint64 {
@@ -3134,7 +3203,7 @@ type DiskFigures struct {
 
 func (x *DiskFigures) Reset() {
 	*x = DiskFigures{}
-	mi := &file_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_admin_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3146,7 +3215,7 @@ func (x *DiskFigures) String() string {
 func (*DiskFigures) ProtoMessage() {}
 
 func (x *DiskFigures) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_admin_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3159,7 +3228,7 @@ func (x *DiskFigures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFigures.ProtoReflect.Descriptor instead.
 func (*DiskFigures) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DiskFigures) GetReads() uint64 {
@@ -3314,7 +3383,7 @@ type DiskRates struct {
 
 func (x *DiskRates) Reset() {
 	*x = DiskRates{}
-	mi := &file_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_admin_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3326,7 +3395,7 @@ func (x *DiskRates) String() string {
 func (*DiskRates) ProtoMessage() {}
 
 func (x *DiskRates) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_admin_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3339,7 +3408,7 @@ func (x *DiskRates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskRates.ProtoReflect.Descriptor instead.
 func (*DiskRates) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DiskRates) GetSeconds() float64 {
@@ -3425,7 +3494,7 @@ type GroupFigures struct {
 
 func (x *GroupFigures) Reset() {
 	*x = GroupFigures{}
-	mi := &file_admin_v1_admin_proto_msgTypes[30]
+	mi := &file_admin_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3437,7 +3506,7 @@ func (x *GroupFigures) String() string {
 func (*GroupFigures) ProtoMessage() {}
 
 func (x *GroupFigures) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[30]
+	mi := &file_admin_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3450,7 +3519,7 @@ func (x *GroupFigures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupFigures.ProtoReflect.Descriptor instead.
 func (*GroupFigures) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GroupFigures) GetUnappliedWrites() uint64 {
@@ -3543,7 +3612,7 @@ type JournalFigures struct {
 
 func (x *JournalFigures) Reset() {
 	*x = JournalFigures{}
-	mi := &file_admin_v1_admin_proto_msgTypes[31]
+	mi := &file_admin_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3555,7 +3624,7 @@ func (x *JournalFigures) String() string {
 func (*JournalFigures) ProtoMessage() {}
 
 func (x *JournalFigures) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[31]
+	mi := &file_admin_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3568,7 +3637,7 @@ func (x *JournalFigures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalFigures.ProtoReflect.Descriptor instead.
 func (*JournalFigures) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *JournalFigures) GetSegments() uint64 {
@@ -3656,7 +3725,7 @@ type JournalRates struct {
 
 func (x *JournalRates) Reset() {
 	*x = JournalRates{}
-	mi := &file_admin_v1_admin_proto_msgTypes[32]
+	mi := &file_admin_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3668,7 +3737,7 @@ func (x *JournalRates) String() string {
 func (*JournalRates) ProtoMessage() {}
 
 func (x *JournalRates) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[32]
+	mi := &file_admin_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3681,7 +3750,7 @@ func (x *JournalRates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalRates.ProtoReflect.Descriptor instead.
 func (*JournalRates) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *JournalRates) GetSeconds() float64 {
@@ -3744,7 +3813,7 @@ type ShipFigures struct {
 
 func (x *ShipFigures) Reset() {
 	*x = ShipFigures{}
-	mi := &file_admin_v1_admin_proto_msgTypes[33]
+	mi := &file_admin_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3756,7 +3825,7 @@ func (x *ShipFigures) String() string {
 func (*ShipFigures) ProtoMessage() {}
 
 func (x *ShipFigures) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[33]
+	mi := &file_admin_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3769,7 +3838,7 @@ func (x *ShipFigures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShipFigures.ProtoReflect.Descriptor instead.
 func (*ShipFigures) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ShipFigures) GetLagWrites() uint64 {
@@ -3840,7 +3909,7 @@ type ShipRates struct {
 
 func (x *ShipRates) Reset() {
 	*x = ShipRates{}
-	mi := &file_admin_v1_admin_proto_msgTypes[34]
+	mi := &file_admin_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3852,7 +3921,7 @@ func (x *ShipRates) String() string {
 func (*ShipRates) ProtoMessage() {}
 
 func (x *ShipRates) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[34]
+	mi := &file_admin_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3865,7 +3934,7 @@ func (x *ShipRates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShipRates.ProtoReflect.Descriptor instead.
 func (*ShipRates) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ShipRates) GetSeconds() float64 {
@@ -3900,7 +3969,7 @@ type ListPointsRequest struct {
 
 func (x *ListPointsRequest) Reset() {
 	*x = ListPointsRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[35]
+	mi := &file_admin_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3912,7 +3981,7 @@ func (x *ListPointsRequest) String() string {
 func (*ListPointsRequest) ProtoMessage() {}
 
 func (x *ListPointsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[35]
+	mi := &file_admin_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3925,7 +3994,7 @@ func (x *ListPointsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPointsRequest.ProtoReflect.Descriptor instead.
 func (*ListPointsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ListPointsRequest) GetGroup() string {
@@ -3968,7 +4037,7 @@ type ListPointsResponse struct {
 
 func (x *ListPointsResponse) Reset() {
 	*x = ListPointsResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[36]
+	mi := &file_admin_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3980,7 +4049,7 @@ func (x *ListPointsResponse) String() string {
 func (*ListPointsResponse) ProtoMessage() {}
 
 func (x *ListPointsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[36]
+	mi := &file_admin_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3993,7 +4062,7 @@ func (x *ListPointsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPointsResponse.ProtoReflect.Descriptor instead.
 func (*ListPointsResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ListPointsResponse) GetPoints() []*Point {
@@ -4097,7 +4166,7 @@ type Point struct {
 
 func (x *Point) Reset() {
 	*x = Point{}
-	mi := &file_admin_v1_admin_proto_msgTypes[37]
+	mi := &file_admin_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4109,7 +4178,7 @@ func (x *Point) String() string {
 func (*Point) ProtoMessage() {}
 
 func (x *Point) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[37]
+	mi := &file_admin_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4122,7 +4191,7 @@ func (x *Point) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Point.ProtoReflect.Descriptor instead.
 func (*Point) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Point) GetPosition() *Position {
@@ -4234,7 +4303,7 @@ type AddBookmarkRequest struct {
 
 func (x *AddBookmarkRequest) Reset() {
 	*x = AddBookmarkRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[38]
+	mi := &file_admin_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4246,7 +4315,7 @@ func (x *AddBookmarkRequest) String() string {
 func (*AddBookmarkRequest) ProtoMessage() {}
 
 func (x *AddBookmarkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[38]
+	mi := &file_admin_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4259,7 +4328,7 @@ func (x *AddBookmarkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBookmarkRequest.ProtoReflect.Descriptor instead.
 func (*AddBookmarkRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AddBookmarkRequest) GetGroup() string {
@@ -4298,7 +4367,7 @@ type AddBookmarkResponse struct {
 
 func (x *AddBookmarkResponse) Reset() {
 	*x = AddBookmarkResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[39]
+	mi := &file_admin_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4310,7 +4379,7 @@ func (x *AddBookmarkResponse) String() string {
 func (*AddBookmarkResponse) ProtoMessage() {}
 
 func (x *AddBookmarkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[39]
+	mi := &file_admin_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4323,7 +4392,7 @@ func (x *AddBookmarkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBookmarkResponse.ProtoReflect.Descriptor instead.
 func (*AddBookmarkResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AddBookmarkResponse) GetPosition() *Position {
@@ -4389,7 +4458,7 @@ type RetentionTier struct {
 
 func (x *RetentionTier) Reset() {
 	*x = RetentionTier{}
-	mi := &file_admin_v1_admin_proto_msgTypes[40]
+	mi := &file_admin_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4401,7 +4470,7 @@ func (x *RetentionTier) String() string {
 func (*RetentionTier) ProtoMessage() {}
 
 func (x *RetentionTier) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[40]
+	mi := &file_admin_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4414,7 +4483,7 @@ func (x *RetentionTier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionTier.ProtoReflect.Descriptor instead.
 func (*RetentionTier) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RetentionTier) GetName() string {
@@ -4467,7 +4536,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_admin_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4479,7 +4548,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_admin_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4492,7 +4561,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Pin) GetName() string {
@@ -4547,7 +4616,7 @@ type GetRetentionRequest struct {
 
 func (x *GetRetentionRequest) Reset() {
 	*x = GetRetentionRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_admin_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4559,7 +4628,7 @@ func (x *GetRetentionRequest) String() string {
 func (*GetRetentionRequest) ProtoMessage() {}
 
 func (x *GetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_admin_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4572,7 +4641,7 @@ func (x *GetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*GetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GetRetentionRequest) GetGroup() string {
@@ -4613,7 +4682,7 @@ type GetRetentionResponse struct {
 
 func (x *GetRetentionResponse) Reset() {
 	*x = GetRetentionResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_admin_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4625,7 +4694,7 @@ func (x *GetRetentionResponse) String() string {
 func (*GetRetentionResponse) ProtoMessage() {}
 
 func (x *GetRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_admin_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4638,7 +4707,7 @@ func (x *GetRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRetentionResponse.ProtoReflect.Descriptor instead.
 func (*GetRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *GetRetentionResponse) GetPolicy() string {
@@ -4763,7 +4832,7 @@ type PlanRetentionRequest struct {
 
 func (x *PlanRetentionRequest) Reset() {
 	*x = PlanRetentionRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_admin_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4775,7 +4844,7 @@ func (x *PlanRetentionRequest) String() string {
 func (*PlanRetentionRequest) ProtoMessage() {}
 
 func (x *PlanRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_admin_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4788,7 +4857,7 @@ func (x *PlanRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRetentionRequest.ProtoReflect.Descriptor instead.
 func (*PlanRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *PlanRetentionRequest) GetGroup() string {
@@ -4817,7 +4886,7 @@ type RetentionReason struct {
 
 func (x *RetentionReason) Reset() {
 	*x = RetentionReason{}
-	mi := &file_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_admin_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4829,7 +4898,7 @@ func (x *RetentionReason) String() string {
 func (*RetentionReason) ProtoMessage() {}
 
 func (x *RetentionReason) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_admin_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4842,7 +4911,7 @@ func (x *RetentionReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionReason.ProtoReflect.Descriptor instead.
 func (*RetentionReason) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RetentionReason) GetReason() string {
@@ -4892,7 +4961,7 @@ type PlanRetentionResponse struct {
 
 func (x *PlanRetentionResponse) Reset() {
 	*x = PlanRetentionResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_admin_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4904,7 +4973,7 @@ func (x *PlanRetentionResponse) String() string {
 func (*PlanRetentionResponse) ProtoMessage() {}
 
 func (x *PlanRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_admin_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4917,7 +4986,7 @@ func (x *PlanRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRetentionResponse.ProtoReflect.Descriptor instead.
 func (*PlanRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PlanRetentionResponse) GetPolicy() string {
@@ -5007,7 +5076,7 @@ type SetRetentionRequest struct {
 
 func (x *SetRetentionRequest) Reset() {
 	*x = SetRetentionRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_admin_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5019,7 +5088,7 @@ func (x *SetRetentionRequest) String() string {
 func (*SetRetentionRequest) ProtoMessage() {}
 
 func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_admin_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5032,7 +5101,7 @@ func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SetRetentionRequest) GetGroup() string {
@@ -5060,7 +5129,7 @@ type SetRetentionResponse struct {
 
 func (x *SetRetentionResponse) Reset() {
 	*x = SetRetentionResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_admin_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5072,7 +5141,7 @@ func (x *SetRetentionResponse) String() string {
 func (*SetRetentionResponse) ProtoMessage() {}
 
 func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_admin_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5085,7 +5154,7 @@ func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionResponse.ProtoReflect.Descriptor instead.
 func (*SetRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SetRetentionResponse) GetPolicy() string {
@@ -5121,7 +5190,7 @@ type PinPointRequest struct {
 
 func (x *PinPointRequest) Reset() {
 	*x = PinPointRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_admin_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5133,7 +5202,7 @@ func (x *PinPointRequest) String() string {
 func (*PinPointRequest) ProtoMessage() {}
 
 func (x *PinPointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_admin_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5146,7 +5215,7 @@ func (x *PinPointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPointRequest.ProtoReflect.Descriptor instead.
 func (*PinPointRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *PinPointRequest) GetGroup() string {
@@ -5188,7 +5257,7 @@ type PinPointResponse struct {
 
 func (x *PinPointResponse) Reset() {
 	*x = PinPointResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_admin_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5200,7 +5269,7 @@ func (x *PinPointResponse) String() string {
 func (*PinPointResponse) ProtoMessage() {}
 
 func (x *PinPointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_admin_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5213,7 +5282,7 @@ func (x *PinPointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPointResponse.ProtoReflect.Descriptor instead.
 func (*PinPointResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *PinPointResponse) GetPin() *Pin {
@@ -5247,7 +5316,7 @@ type UnpinPointRequest struct {
 
 func (x *UnpinPointRequest) Reset() {
 	*x = UnpinPointRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_admin_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5259,7 +5328,7 @@ func (x *UnpinPointRequest) String() string {
 func (*UnpinPointRequest) ProtoMessage() {}
 
 func (x *UnpinPointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_admin_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5272,7 +5341,7 @@ func (x *UnpinPointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPointRequest.ProtoReflect.Descriptor instead.
 func (*UnpinPointRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *UnpinPointRequest) GetGroup() string {
@@ -5299,7 +5368,7 @@ type UnpinPointResponse struct {
 
 func (x *UnpinPointResponse) Reset() {
 	*x = UnpinPointResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_admin_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5311,7 +5380,7 @@ func (x *UnpinPointResponse) String() string {
 func (*UnpinPointResponse) ProtoMessage() {}
 
 func (x *UnpinPointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_admin_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5324,7 +5393,7 @@ func (x *UnpinPointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPointResponse.ProtoReflect.Descriptor instead.
 func (*UnpinPointResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *UnpinPointResponse) GetHeld() *HeldRequest {
@@ -5353,7 +5422,7 @@ type HoldPointRequest struct {
 
 func (x *HoldPointRequest) Reset() {
 	*x = HoldPointRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_admin_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5365,7 +5434,7 @@ func (x *HoldPointRequest) String() string {
 func (*HoldPointRequest) ProtoMessage() {}
 
 func (x *HoldPointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_admin_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5378,7 +5447,7 @@ func (x *HoldPointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldPointRequest.ProtoReflect.Descriptor instead.
 func (*HoldPointRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *HoldPointRequest) GetGroup() string {
@@ -5418,7 +5487,7 @@ type HoldPointResponse struct {
 
 func (x *HoldPointResponse) Reset() {
 	*x = HoldPointResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_admin_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5430,7 +5499,7 @@ func (x *HoldPointResponse) String() string {
 func (*HoldPointResponse) ProtoMessage() {}
 
 func (x *HoldPointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_admin_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5443,7 +5512,7 @@ func (x *HoldPointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldPointResponse.ProtoReflect.Descriptor instead.
 func (*HoldPointResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *HoldPointResponse) GetPin() *Pin {
@@ -5462,7 +5531,7 @@ type AcceptLossRequest struct {
 
 func (x *AcceptLossRequest) Reset() {
 	*x = AcceptLossRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_admin_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5474,7 +5543,7 @@ func (x *AcceptLossRequest) String() string {
 func (*AcceptLossRequest) ProtoMessage() {}
 
 func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_admin_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5487,7 +5556,7 @@ func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossRequest.ProtoReflect.Descriptor instead.
 func (*AcceptLossRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AcceptLossRequest) GetGroup() string {
@@ -5506,7 +5575,7 @@ type AcceptLossResponse struct {
 
 func (x *AcceptLossResponse) Reset() {
 	*x = AcceptLossResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_admin_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5518,7 +5587,7 @@ func (x *AcceptLossResponse) String() string {
 func (*AcceptLossResponse) ProtoMessage() {}
 
 func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_admin_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5531,7 +5600,7 @@ func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossResponse.ProtoReflect.Descriptor instead.
 func (*AcceptLossResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AcceptLossResponse) GetSegments() uint64 {
@@ -5550,7 +5619,7 @@ type ConfirmClockRequest struct {
 
 func (x *ConfirmClockRequest) Reset() {
 	*x = ConfirmClockRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_admin_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5562,7 +5631,7 @@ func (x *ConfirmClockRequest) String() string {
 func (*ConfirmClockRequest) ProtoMessage() {}
 
 func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_admin_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5575,7 +5644,7 @@ func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmClockRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ConfirmClockRequest) GetGroup() string {
@@ -5594,7 +5663,7 @@ type ConfirmClockResponse struct {
 
 func (x *ConfirmClockResponse) Reset() {
 	*x = ConfirmClockResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_admin_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5606,7 +5675,7 @@ func (x *ConfirmClockResponse) String() string {
 func (*ConfirmClockResponse) ProtoMessage() {}
 
 func (x *ConfirmClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_admin_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5619,7 +5688,7 @@ func (x *ConfirmClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockResponse.ProtoReflect.Descriptor instead.
 func (*ConfirmClockResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ConfirmClockResponse) GetClock() *timestamppb.Timestamp {
@@ -5640,7 +5709,7 @@ type ListExportsRequest struct {
 
 func (x *ListExportsRequest) Reset() {
 	*x = ListExportsRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_admin_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5652,7 +5721,7 @@ func (x *ListExportsRequest) String() string {
 func (*ListExportsRequest) ProtoMessage() {}
 
 func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_admin_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5665,7 +5734,7 @@ func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsRequest.ProtoReflect.Descriptor instead.
 func (*ListExportsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListExportsRequest) GetGroup() string {
@@ -5698,7 +5767,7 @@ type ListExportsResponse struct {
 
 func (x *ListExportsResponse) Reset() {
 	*x = ListExportsResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_admin_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5710,7 +5779,7 @@ func (x *ListExportsResponse) String() string {
 func (*ListExportsResponse) ProtoMessage() {}
 
 func (x *ListExportsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_admin_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5723,7 +5792,7 @@ func (x *ListExportsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsResponse.ProtoReflect.Descriptor instead.
 func (*ListExportsResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ListExportsResponse) GetExports() []*Export {
@@ -5757,7 +5826,7 @@ type Export struct {
 
 func (x *Export) Reset() {
 	*x = Export{}
-	mi := &file_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_admin_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5769,7 +5838,7 @@ func (x *Export) String() string {
 func (*Export) ProtoMessage() {}
 
 func (x *Export) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_admin_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5782,7 +5851,7 @@ func (x *Export) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Export.ProtoReflect.Descriptor instead.
 func (*Export) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Export) GetId() string {
@@ -5904,7 +5973,7 @@ type Hydration struct {
 
 func (x *Hydration) Reset() {
 	*x = Hydration{}
-	mi := &file_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_admin_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5916,7 +5985,7 @@ func (x *Hydration) String() string {
 func (*Hydration) ProtoMessage() {}
 
 func (x *Hydration) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_admin_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5929,7 +5998,7 @@ func (x *Hydration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hydration.ProtoReflect.Descriptor instead.
 func (*Hydration) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Hydration) GetDoneBytes() uint64 {
@@ -5979,7 +6048,7 @@ type ReadPointRequest struct {
 
 func (x *ReadPointRequest) Reset() {
 	*x = ReadPointRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_admin_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5991,7 +6060,7 @@ func (x *ReadPointRequest) String() string {
 func (*ReadPointRequest) ProtoMessage() {}
 
 func (x *ReadPointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_admin_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6004,7 +6073,7 @@ func (x *ReadPointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPointRequest.ProtoReflect.Descriptor instead.
 func (*ReadPointRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ReadPointRequest) GetGroup() string {
@@ -6051,7 +6120,7 @@ type ReadPointResponse struct {
 
 func (x *ReadPointResponse) Reset() {
 	*x = ReadPointResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_admin_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6063,7 +6132,7 @@ func (x *ReadPointResponse) String() string {
 func (*ReadPointResponse) ProtoMessage() {}
 
 func (x *ReadPointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_admin_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6076,7 +6145,7 @@ func (x *ReadPointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPointResponse.ProtoReflect.Descriptor instead.
 func (*ReadPointResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ReadPointResponse) GetPart() isReadPointResponse_Part {
@@ -6148,7 +6217,7 @@ type PointHeader struct {
 
 func (x *PointHeader) Reset() {
 	*x = PointHeader{}
-	mi := &file_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_admin_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6160,7 +6229,7 @@ func (x *PointHeader) String() string {
 func (*PointHeader) ProtoMessage() {}
 
 func (x *PointHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_admin_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6173,7 +6242,7 @@ func (x *PointHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PointHeader.ProtoReflect.Descriptor instead.
 func (*PointHeader) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *PointHeader) GetPosition() *Position {
@@ -6222,7 +6291,7 @@ type PointData struct {
 
 func (x *PointData) Reset() {
 	*x = PointData{}
-	mi := &file_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_admin_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6234,7 +6303,7 @@ func (x *PointData) String() string {
 func (*PointData) ProtoMessage() {}
 
 func (x *PointData) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_admin_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6247,7 +6316,7 @@ func (x *PointData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PointData.ProtoReflect.Descriptor instead.
 func (*PointData) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *PointData) GetOff() uint64 {
@@ -6281,7 +6350,7 @@ type PointEnd struct {
 
 func (x *PointEnd) Reset() {
 	*x = PointEnd{}
-	mi := &file_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_admin_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6293,7 +6362,7 @@ func (x *PointEnd) String() string {
 func (*PointEnd) ProtoMessage() {}
 
 func (x *PointEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_admin_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6306,7 +6375,7 @@ func (x *PointEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PointEnd.ProtoReflect.Descriptor instead.
 func (*PointEnd) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *PointEnd) GetDataBytes() uint64 {
@@ -6334,7 +6403,7 @@ type TestFailoverRequest struct {
 
 func (x *TestFailoverRequest) Reset() {
 	*x = TestFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_admin_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6346,7 +6415,7 @@ func (x *TestFailoverRequest) String() string {
 func (*TestFailoverRequest) ProtoMessage() {}
 
 func (x *TestFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_admin_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6359,7 +6428,7 @@ func (x *TestFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestFailoverRequest.ProtoReflect.Descriptor instead.
 func (*TestFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *TestFailoverRequest) GetGroup() string {
@@ -6429,7 +6498,7 @@ type TestFailoverResponse struct {
 
 func (x *TestFailoverResponse) Reset() {
 	*x = TestFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_admin_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6441,7 +6510,7 @@ func (x *TestFailoverResponse) String() string {
 func (*TestFailoverResponse) ProtoMessage() {}
 
 func (x *TestFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_admin_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6454,7 +6523,7 @@ func (x *TestFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestFailoverResponse.ProtoReflect.Descriptor instead.
 func (*TestFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *TestFailoverResponse) GetExport() *Export {
@@ -6489,7 +6558,7 @@ type CleanupTestRequest struct {
 
 func (x *CleanupTestRequest) Reset() {
 	*x = CleanupTestRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_admin_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6501,7 +6570,7 @@ func (x *CleanupTestRequest) String() string {
 func (*CleanupTestRequest) ProtoMessage() {}
 
 func (x *CleanupTestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_admin_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6514,7 +6583,7 @@ func (x *CleanupTestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanupTestRequest.ProtoReflect.Descriptor instead.
 func (*CleanupTestRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *CleanupTestRequest) GetGroup() string {
@@ -6548,7 +6617,7 @@ type CleanupTestResponse struct {
 
 func (x *CleanupTestResponse) Reset() {
 	*x = CleanupTestResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_admin_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6560,7 +6629,7 @@ func (x *CleanupTestResponse) String() string {
 func (*CleanupTestResponse) ProtoMessage() {}
 
 func (x *CleanupTestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_admin_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6573,7 +6642,7 @@ func (x *CleanupTestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanupTestResponse.ProtoReflect.Descriptor instead.
 func (*CleanupTestResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *CleanupTestResponse) GetIds() []string {
@@ -6605,7 +6674,7 @@ type UnplannedFailoverRequest struct {
 
 func (x *UnplannedFailoverRequest) Reset() {
 	*x = UnplannedFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_admin_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6617,7 +6686,7 @@ func (x *UnplannedFailoverRequest) String() string {
 func (*UnplannedFailoverRequest) ProtoMessage() {}
 
 func (x *UnplannedFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_admin_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6630,7 +6699,7 @@ func (x *UnplannedFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnplannedFailoverRequest.ProtoReflect.Descriptor instead.
 func (*UnplannedFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *UnplannedFailoverRequest) GetGroup() string {
@@ -6696,7 +6765,7 @@ type UnplannedFailoverResponse struct {
 
 func (x *UnplannedFailoverResponse) Reset() {
 	*x = UnplannedFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_admin_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6708,7 +6777,7 @@ func (x *UnplannedFailoverResponse) String() string {
 func (*UnplannedFailoverResponse) ProtoMessage() {}
 
 func (x *UnplannedFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_admin_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6721,7 +6790,7 @@ func (x *UnplannedFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnplannedFailoverResponse.ProtoReflect.Descriptor instead.
 func (*UnplannedFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *UnplannedFailoverResponse) GetPromotion() *Promotion {
@@ -6779,7 +6848,7 @@ type ChangeRecoveryPointRequest struct {
 
 func (x *ChangeRecoveryPointRequest) Reset() {
 	*x = ChangeRecoveryPointRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_admin_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6791,7 +6860,7 @@ func (x *ChangeRecoveryPointRequest) String() string {
 func (*ChangeRecoveryPointRequest) ProtoMessage() {}
 
 func (x *ChangeRecoveryPointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_admin_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6804,7 +6873,7 @@ func (x *ChangeRecoveryPointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRecoveryPointRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRecoveryPointRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ChangeRecoveryPointRequest) GetGroup() string {
@@ -6854,7 +6923,7 @@ type ChangeRecoveryPointResponse struct {
 
 func (x *ChangeRecoveryPointResponse) Reset() {
 	*x = ChangeRecoveryPointResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_admin_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6866,7 +6935,7 @@ func (x *ChangeRecoveryPointResponse) String() string {
 func (*ChangeRecoveryPointResponse) ProtoMessage() {}
 
 func (x *ChangeRecoveryPointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_admin_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6879,7 +6948,7 @@ func (x *ChangeRecoveryPointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRecoveryPointResponse.ProtoReflect.Descriptor instead.
 func (*ChangeRecoveryPointResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ChangeRecoveryPointResponse) GetPromotion() *Promotion {
@@ -6920,7 +6989,7 @@ type CommitFailoverRequest struct {
 
 func (x *CommitFailoverRequest) Reset() {
 	*x = CommitFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_admin_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6932,7 +7001,7 @@ func (x *CommitFailoverRequest) String() string {
 func (*CommitFailoverRequest) ProtoMessage() {}
 
 func (x *CommitFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_admin_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6945,7 +7014,7 @@ func (x *CommitFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitFailoverRequest.ProtoReflect.Descriptor instead.
 func (*CommitFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *CommitFailoverRequest) GetGroup() string {
@@ -6972,7 +7041,7 @@ type CommitFailoverResponse struct {
 
 func (x *CommitFailoverResponse) Reset() {
 	*x = CommitFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_admin_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6984,7 +7053,7 @@ func (x *CommitFailoverResponse) String() string {
 func (*CommitFailoverResponse) ProtoMessage() {}
 
 func (x *CommitFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_admin_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6997,7 +7066,7 @@ func (x *CommitFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitFailoverResponse.ProtoReflect.Descriptor instead.
 func (*CommitFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *CommitFailoverResponse) GetPosition() *Position {
@@ -7024,7 +7093,7 @@ type MoveProductionRequest struct {
 
 func (x *MoveProductionRequest) Reset() {
 	*x = MoveProductionRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_admin_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7036,7 +7105,7 @@ func (x *MoveProductionRequest) String() string {
 func (*MoveProductionRequest) ProtoMessage() {}
 
 func (x *MoveProductionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_admin_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7049,7 +7118,7 @@ func (x *MoveProductionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveProductionRequest.ProtoReflect.Descriptor instead.
 func (*MoveProductionRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *MoveProductionRequest) GetGroup() string {
@@ -7078,7 +7147,7 @@ type MoveProductionResponse struct {
 
 func (x *MoveProductionResponse) Reset() {
 	*x = MoveProductionResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_admin_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7090,7 +7159,7 @@ func (x *MoveProductionResponse) String() string {
 func (*MoveProductionResponse) ProtoMessage() {}
 
 func (x *MoveProductionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_admin_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7103,7 +7172,7 @@ func (x *MoveProductionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveProductionResponse.ProtoReflect.Descriptor instead.
 func (*MoveProductionResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *MoveProductionResponse) GetFrom() string {
@@ -7154,7 +7223,7 @@ type Production struct {
 
 func (x *Production) Reset() {
 	*x = Production{}
-	mi := &file_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_admin_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7166,7 +7235,7 @@ func (x *Production) String() string {
 func (*Production) ProtoMessage() {}
 
 func (x *Production) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_admin_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7179,7 +7248,7 @@ func (x *Production) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Production.ProtoReflect.Descriptor instead.
 func (*Production) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Production) GetNode() string {
@@ -7264,7 +7333,7 @@ type CancelFailoverRequest struct {
 
 func (x *CancelFailoverRequest) Reset() {
 	*x = CancelFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_admin_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7276,7 +7345,7 @@ func (x *CancelFailoverRequest) String() string {
 func (*CancelFailoverRequest) ProtoMessage() {}
 
 func (x *CancelFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_admin_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7289,7 +7358,7 @@ func (x *CancelFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelFailoverRequest.ProtoReflect.Descriptor instead.
 func (*CancelFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *CancelFailoverRequest) GetGroup() string {
@@ -7317,7 +7386,7 @@ type CancelFailoverResponse struct {
 
 func (x *CancelFailoverResponse) Reset() {
 	*x = CancelFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_admin_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7329,7 +7398,7 @@ func (x *CancelFailoverResponse) String() string {
 func (*CancelFailoverResponse) ProtoMessage() {}
 
 func (x *CancelFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_admin_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7342,7 +7411,7 @@ func (x *CancelFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelFailoverResponse.ProtoReflect.Descriptor instead.
 func (*CancelFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *CancelFailoverResponse) GetState() string {
@@ -7376,7 +7445,7 @@ type ReverseReplicateRequest struct {
 
 func (x *ReverseReplicateRequest) Reset() {
 	*x = ReverseReplicateRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_admin_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7388,7 +7457,7 @@ func (x *ReverseReplicateRequest) String() string {
 func (*ReverseReplicateRequest) ProtoMessage() {}
 
 func (x *ReverseReplicateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_admin_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7401,7 +7470,7 @@ func (x *ReverseReplicateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReverseReplicateRequest.ProtoReflect.Descriptor instead.
 func (*ReverseReplicateRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ReverseReplicateRequest) GetGroup() string {
@@ -7433,7 +7502,7 @@ type ReverseReplicateResponse struct {
 
 func (x *ReverseReplicateResponse) Reset() {
 	*x = ReverseReplicateResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_admin_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7445,7 +7514,7 @@ func (x *ReverseReplicateResponse) String() string {
 func (*ReverseReplicateResponse) ProtoMessage() {}
 
 func (x *ReverseReplicateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_admin_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7458,7 +7527,7 @@ func (x *ReverseReplicateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReverseReplicateResponse.ProtoReflect.Descriptor instead.
 func (*ReverseReplicateResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ReverseReplicateResponse) GetDirtyBytes() uint64 {
@@ -7522,7 +7591,7 @@ type FailbackRequest struct {
 
 func (x *FailbackRequest) Reset() {
 	*x = FailbackRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_admin_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7534,7 +7603,7 @@ func (x *FailbackRequest) String() string {
 func (*FailbackRequest) ProtoMessage() {}
 
 func (x *FailbackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_admin_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7547,7 +7616,7 @@ func (x *FailbackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailbackRequest.ProtoReflect.Descriptor instead.
 func (*FailbackRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *FailbackRequest) GetGroup() string {
@@ -7591,7 +7660,7 @@ type StartVMFailbackRequest struct {
 
 func (x *StartVMFailbackRequest) Reset() {
 	*x = StartVMFailbackRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_admin_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7603,7 +7672,7 @@ func (x *StartVMFailbackRequest) String() string {
 func (*StartVMFailbackRequest) ProtoMessage() {}
 
 func (x *StartVMFailbackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_admin_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7616,7 +7685,7 @@ func (x *StartVMFailbackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartVMFailbackRequest.ProtoReflect.Descriptor instead.
 func (*StartVMFailbackRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *StartVMFailbackRequest) GetGroup() string {
@@ -7666,7 +7735,7 @@ type StartVMFailbackResponse struct {
 
 func (x *StartVMFailbackResponse) Reset() {
 	*x = StartVMFailbackResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_admin_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7678,7 +7747,7 @@ func (x *StartVMFailbackResponse) String() string {
 func (*StartVMFailbackResponse) ProtoMessage() {}
 
 func (x *StartVMFailbackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_admin_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7691,7 +7760,7 @@ func (x *StartVMFailbackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartVMFailbackResponse.ProtoReflect.Descriptor instead.
 func (*StartVMFailbackResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *StartVMFailbackResponse) GetFailback() *VMFailback {
@@ -7728,7 +7797,7 @@ type VMFailback struct {
 
 func (x *VMFailback) Reset() {
 	*x = VMFailback{}
-	mi := &file_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_admin_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7740,7 +7809,7 @@ func (x *VMFailback) String() string {
 func (*VMFailback) ProtoMessage() {}
 
 func (x *VMFailback) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_admin_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7753,7 +7822,7 @@ func (x *VMFailback) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VMFailback.ProtoReflect.Descriptor instead.
 func (*VMFailback) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *VMFailback) GetId() string {
@@ -7844,7 +7913,7 @@ type FailbackVM struct {
 
 func (x *FailbackVM) Reset() {
 	*x = FailbackVM{}
-	mi := &file_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_admin_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7856,7 +7925,7 @@ func (x *FailbackVM) String() string {
 func (*FailbackVM) ProtoMessage() {}
 
 func (x *FailbackVM) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_admin_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7869,7 +7938,7 @@ func (x *FailbackVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailbackVM.ProtoReflect.Descriptor instead.
 func (*FailbackVM) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *FailbackVM) GetName() string {
@@ -7897,7 +7966,7 @@ type RollbackRequest struct {
 
 func (x *RollbackRequest) Reset() {
 	*x = RollbackRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_admin_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7909,7 +7978,7 @@ func (x *RollbackRequest) String() string {
 func (*RollbackRequest) ProtoMessage() {}
 
 func (x *RollbackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_admin_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7922,7 +7991,7 @@ func (x *RollbackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackRequest.ProtoReflect.Descriptor instead.
 func (*RollbackRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *RollbackRequest) GetGroup() string {
@@ -7959,7 +8028,7 @@ type RollbackResponse struct {
 
 func (x *RollbackResponse) Reset() {
 	*x = RollbackResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_admin_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7971,7 +8040,7 @@ func (x *RollbackResponse) String() string {
 func (*RollbackResponse) ProtoMessage() {}
 
 func (x *RollbackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_admin_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7984,7 +8053,7 @@ func (x *RollbackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackResponse.ProtoReflect.Descriptor instead.
 func (*RollbackResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *RollbackResponse) GetPoint() string {
@@ -8037,7 +8106,7 @@ type FailbackResponse struct {
 
 func (x *FailbackResponse) Reset() {
 	*x = FailbackResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_admin_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8049,7 +8118,7 @@ func (x *FailbackResponse) String() string {
 func (*FailbackResponse) ProtoMessage() {}
 
 func (x *FailbackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_admin_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8062,7 +8131,7 @@ func (x *FailbackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailbackResponse.ProtoReflect.Descriptor instead.
 func (*FailbackResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{92}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *FailbackResponse) GetPosition() *Position {
@@ -8135,7 +8204,7 @@ type CheckFailoverRequest struct {
 
 func (x *CheckFailoverRequest) Reset() {
 	*x = CheckFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_admin_v1_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8147,7 +8216,7 @@ func (x *CheckFailoverRequest) String() string {
 func (*CheckFailoverRequest) ProtoMessage() {}
 
 func (x *CheckFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_admin_v1_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8160,7 +8229,7 @@ func (x *CheckFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckFailoverRequest.ProtoReflect.Descriptor instead.
 func (*CheckFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *CheckFailoverRequest) GetGroup() string {
@@ -8249,18 +8318,19 @@ func (x *CheckFailoverRequest) GetRescueAddress() string {
 
 type CheckFailoverResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Vm            *FailbackVM            `protobuf:"bytes,300,opt,name=vm,proto3" json:"vm,omitempty"`       // set if a failback with all steps would go through vCenter
-	Checks        []*FailoverCheck       `protobuf:"bytes,1,rep,name=checks,proto3" json:"checks,omitempty"` // in the order in which they are shown
-	Ready         bool                   `protobuf:"varint,2,opt,name=ready,proto3" json:"ready,omitempty"`  // no check has failed: the operation would start
-	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`     // that ran the checks
-	Outage        *OutageEstimate        `protobuf:"bytes,4,opt,name=outage,proto3" json:"outage,omitempty"` // of the planned failover of a machine; unset: not known
+	Vm            *FailbackVM            `protobuf:"bytes,300,opt,name=vm,proto3" json:"vm,omitempty"`                   // set if a failback with all steps would go through vCenter
+	Checks        []*FailoverCheck       `protobuf:"bytes,1,rep,name=checks,proto3" json:"checks,omitempty"`             // in the order in which they are shown
+	Ready         bool                   `protobuf:"varint,2,opt,name=ready,proto3" json:"ready,omitempty"`              // no check has failed: the operation would start
+	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`                 // that ran the checks
+	Outage        *OutageEstimate        `protobuf:"bytes,4,opt,name=outage,proto3" json:"outage,omitempty"`             // of the planned failover of a machine; unset: not known
+	Consequences  []*Consequence         `protobuf:"bytes,5,rep,name=consequences,proto3" json:"consequences,omitempty"` // as PreviewCall returns them; they do not affect ready
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CheckFailoverResponse) Reset() {
 	*x = CheckFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_admin_v1_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8272,7 +8342,7 @@ func (x *CheckFailoverResponse) String() string {
 func (*CheckFailoverResponse) ProtoMessage() {}
 
 func (x *CheckFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_admin_v1_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8285,7 +8355,7 @@ func (x *CheckFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckFailoverResponse.ProtoReflect.Descriptor instead.
 func (*CheckFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{94}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *CheckFailoverResponse) GetVm() *FailbackVM {
@@ -8323,6 +8393,13 @@ func (x *CheckFailoverResponse) GetOutage() *OutageEstimate {
 	return nil
 }
 
+func (x *CheckFailoverResponse) GetConsequences() []*Consequence {
+	if x != nil {
+		return x.Consequences
+	}
+	return nil
+}
+
 // FailoverCheck is the result of one check.
 type FailoverCheck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -8336,7 +8413,7 @@ type FailoverCheck struct {
 
 func (x *FailoverCheck) Reset() {
 	*x = FailoverCheck{}
-	mi := &file_admin_v1_admin_proto_msgTypes[95]
+	mi := &file_admin_v1_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8348,7 +8425,7 @@ func (x *FailoverCheck) String() string {
 func (*FailoverCheck) ProtoMessage() {}
 
 func (x *FailoverCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[95]
+	mi := &file_admin_v1_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8361,7 +8438,7 @@ func (x *FailoverCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailoverCheck.ProtoReflect.Descriptor instead.
 func (*FailoverCheck) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{95}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *FailoverCheck) GetName() string {
@@ -8400,7 +8477,7 @@ type CheckReachabilityRequest struct {
 
 func (x *CheckReachabilityRequest) Reset() {
 	*x = CheckReachabilityRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_admin_v1_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8412,7 +8489,7 @@ func (x *CheckReachabilityRequest) String() string {
 func (*CheckReachabilityRequest) ProtoMessage() {}
 
 func (x *CheckReachabilityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_admin_v1_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8425,7 +8502,7 @@ func (x *CheckReachabilityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckReachabilityRequest.ProtoReflect.Descriptor instead.
 func (*CheckReachabilityRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{96}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{97}
 }
 
 type CheckReachabilityResponse struct {
@@ -8437,7 +8514,7 @@ type CheckReachabilityResponse struct {
 
 func (x *CheckReachabilityResponse) Reset() {
 	*x = CheckReachabilityResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_admin_v1_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8449,7 +8526,7 @@ func (x *CheckReachabilityResponse) String() string {
 func (*CheckReachabilityResponse) ProtoMessage() {}
 
 func (x *CheckReachabilityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_admin_v1_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8462,7 +8539,7 @@ func (x *CheckReachabilityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckReachabilityResponse.ProtoReflect.Descriptor instead.
 func (*CheckReachabilityResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{97}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *CheckReachabilityResponse) GetWarnings() []string {
@@ -8481,7 +8558,7 @@ type AddNodeRequest struct {
 
 func (x *AddNodeRequest) Reset() {
 	*x = AddNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_admin_v1_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8493,7 +8570,7 @@ func (x *AddNodeRequest) String() string {
 func (*AddNodeRequest) ProtoMessage() {}
 
 func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_admin_v1_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8506,7 +8583,7 @@ func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeRequest.ProtoReflect.Descriptor instead.
 func (*AddNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{98}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *AddNodeRequest) GetName() string {
@@ -8525,7 +8602,7 @@ type AddNodeResponse struct {
 
 func (x *AddNodeResponse) Reset() {
 	*x = AddNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_admin_v1_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8537,7 +8614,7 @@ func (x *AddNodeResponse) String() string {
 func (*AddNodeResponse) ProtoMessage() {}
 
 func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_admin_v1_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8550,7 +8627,7 @@ func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeResponse.ProtoReflect.Descriptor instead.
 func (*AddNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{99}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *AddNodeResponse) GetNode() *ClusterNode {
@@ -8570,7 +8647,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_admin_v1_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8582,7 +8659,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_admin_v1_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8595,7 +8672,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{100}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *DrainNodeRequest) GetName() string {
@@ -8621,7 +8698,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[101]
+	mi := &file_admin_v1_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8633,7 +8710,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[101]
+	mi := &file_admin_v1_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8646,7 +8723,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{101}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *DrainNodeResponse) GetNode() *ClusterNode {
@@ -8667,7 +8744,7 @@ type ReplaceNodeRequest struct {
 
 func (x *ReplaceNodeRequest) Reset() {
 	*x = ReplaceNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[102]
+	mi := &file_admin_v1_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8679,7 +8756,7 @@ func (x *ReplaceNodeRequest) String() string {
 func (*ReplaceNodeRequest) ProtoMessage() {}
 
 func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[102]
+	mi := &file_admin_v1_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8692,7 +8769,7 @@ func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{102}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ReplaceNodeRequest) GetOld() string {
@@ -8725,7 +8802,7 @@ type ReplaceNodeResponse struct {
 
 func (x *ReplaceNodeResponse) Reset() {
 	*x = ReplaceNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[103]
+	mi := &file_admin_v1_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8737,7 +8814,7 @@ func (x *ReplaceNodeResponse) String() string {
 func (*ReplaceNodeResponse) ProtoMessage() {}
 
 func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[103]
+	mi := &file_admin_v1_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8750,7 +8827,7 @@ func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{103}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ReplaceNodeResponse) GetNode() *ClusterNode {
@@ -8772,7 +8849,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[104]
+	mi := &file_admin_v1_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8784,7 +8861,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[104]
+	mi := &file_admin_v1_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8797,7 +8874,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{104}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *RemoveNodeRequest) GetName() string {
@@ -8837,7 +8914,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[105]
+	mi := &file_admin_v1_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8849,7 +8926,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[105]
+	mi := &file_admin_v1_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8862,7 +8939,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{105}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *RemoveNodeResponse) GetNode() *ClusterNode {
@@ -8882,7 +8959,7 @@ type GetLossReceiptRequest struct {
 
 func (x *GetLossReceiptRequest) Reset() {
 	*x = GetLossReceiptRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[106]
+	mi := &file_admin_v1_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8894,7 +8971,7 @@ func (x *GetLossReceiptRequest) String() string {
 func (*GetLossReceiptRequest) ProtoMessage() {}
 
 func (x *GetLossReceiptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[106]
+	mi := &file_admin_v1_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8907,7 +8984,7 @@ func (x *GetLossReceiptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLossReceiptRequest.ProtoReflect.Descriptor instead.
 func (*GetLossReceiptRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{106}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *GetLossReceiptRequest) GetGroup() string {
@@ -8933,7 +9010,7 @@ type GetLossReceiptResponse struct {
 
 func (x *GetLossReceiptResponse) Reset() {
 	*x = GetLossReceiptResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[107]
+	mi := &file_admin_v1_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8945,7 +9022,7 @@ func (x *GetLossReceiptResponse) String() string {
 func (*GetLossReceiptResponse) ProtoMessage() {}
 
 func (x *GetLossReceiptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[107]
+	mi := &file_admin_v1_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8958,7 +9035,7 @@ func (x *GetLossReceiptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLossReceiptResponse.ProtoReflect.Descriptor instead.
 func (*GetLossReceiptResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{107}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *GetLossReceiptResponse) GetReceipt() *LossReceipt {
@@ -9008,7 +9085,7 @@ type LossReceipt struct {
 
 func (x *LossReceipt) Reset() {
 	*x = LossReceipt{}
-	mi := &file_admin_v1_admin_proto_msgTypes[108]
+	mi := &file_admin_v1_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9020,7 +9097,7 @@ func (x *LossReceipt) String() string {
 func (*LossReceipt) ProtoMessage() {}
 
 func (x *LossReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[108]
+	mi := &file_admin_v1_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9033,7 +9110,7 @@ func (x *LossReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LossReceipt.ProtoReflect.Descriptor instead.
 func (*LossReceipt) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{108}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *LossReceipt) GetGroup() string {
@@ -9203,7 +9280,7 @@ type LostWrite struct {
 
 func (x *LostWrite) Reset() {
 	*x = LostWrite{}
-	mi := &file_admin_v1_admin_proto_msgTypes[109]
+	mi := &file_admin_v1_admin_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9215,7 +9292,7 @@ func (x *LostWrite) String() string {
 func (*LostWrite) ProtoMessage() {}
 
 func (x *LostWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[109]
+	mi := &file_admin_v1_admin_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9228,7 +9305,7 @@ func (x *LostWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostWrite.ProtoReflect.Descriptor instead.
 func (*LostWrite) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{109}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *LostWrite) GetLsn() uint64 {
@@ -9279,7 +9356,7 @@ type DiskExtents struct {
 
 func (x *DiskExtents) Reset() {
 	*x = DiskExtents{}
-	mi := &file_admin_v1_admin_proto_msgTypes[110]
+	mi := &file_admin_v1_admin_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9291,7 +9368,7 @@ func (x *DiskExtents) String() string {
 func (*DiskExtents) ProtoMessage() {}
 
 func (x *DiskExtents) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[110]
+	mi := &file_admin_v1_admin_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9304,7 +9381,7 @@ func (x *DiskExtents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskExtents.ProtoReflect.Descriptor instead.
 func (*DiskExtents) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{110}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *DiskExtents) GetDisk() uint32 {
@@ -9355,14 +9432,16 @@ type ErrorDetail struct {
 	// The whole error as it is shown to people, with the cause first.
 	Description string `protobuf:"bytes,7,opt,name=description,proto3" json:"description,omitempty"`
 	// The ID of the request in which the call waits for approval, if it does.
-	Request       string `protobuf:"bytes,8,opt,name=request,proto3" json:"request,omitempty"`
+	Request string `protobuf:"bytes,8,opt,name=request,proto3" json:"request,omitempty"`
+	// What the call would destroy and has not accepted, if that is the cause.
+	Consequences  []*Consequence `protobuf:"bytes,9,rep,name=consequences,proto3" json:"consequences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_admin_v1_admin_proto_msgTypes[111]
+	mi := &file_admin_v1_admin_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9374,7 +9453,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[111]
+	mi := &file_admin_v1_admin_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9387,7 +9466,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{111}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ErrorDetail) GetReason() string {
@@ -9446,11 +9525,18 @@ func (x *ErrorDetail) GetRequest() string {
 	return ""
 }
 
+func (x *ErrorDetail) GetConsequences() []*Consequence {
+	if x != nil {
+		return x.Consequences
+	}
+	return nil
+}
+
 var File_admin_v1_admin_proto protoreflect.FileDescriptor
 
 const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/requests.proto\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x18admin/v1/inventory.proto\x1a\x15admin/v1/doctor.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/events.proto\x1a\x15admin/v1/signin.proto\x1a\x1badmin/v1/sitesettings.proto\x1a\x13admin/v1/keys.proto\x1a\x13admin/v1/link.proto\x1a\x13admin/v1/lock.proto\x1a\x14admin/v1/relay.proto\x1a\x15admin/v1/report.proto\x1a\x16admin/v1/vcenter.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/runner.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x18admin/v1/suspicion.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\x1a\x14admin/v1/alert.proto\x1a\x16admin/v1/archive.proto\x1a\x14admin/v1/share.proto\"2\n" +
+	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x16admin/v1/consent.proto\x1a\x17admin/v1/requests.proto\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x18admin/v1/inventory.proto\x1a\x15admin/v1/doctor.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/events.proto\x1a\x15admin/v1/signin.proto\x1a\x1badmin/v1/sitesettings.proto\x1a\x13admin/v1/keys.proto\x1a\x13admin/v1/link.proto\x1a\x13admin/v1/lock.proto\x1a\x14admin/v1/relay.proto\x1a\x15admin/v1/report.proto\x1a\x16admin/v1/vcenter.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/runner.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x18admin/v1/suspicion.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\x1a\x14admin/v1/alert.proto\x1a\x16admin/v1/archive.proto\x1a\x14admin/v1/share.proto\"2\n" +
 	"\bPosition\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\"D\n" +
@@ -9526,7 +9612,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\vCertificate\x12\x16\n" +
 	"\x06holder\x18\x01 \x01(\tR\x06holder\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x124\n" +
-	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\x88\x13\n" +
+	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xcb\x13\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\tR\x04uuid\x12\x12\n" +
@@ -9593,9 +9679,14 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"vmFailback\x12\"\n" +
 	"\fvmware_guest\x18\xad\x02 \x01(\bR\vvmwareGuest\x12(\n" +
 	"\x03way\x18\x8c\x01 \x01(\v2\x15.redoubt.admin.v1.WayR\x03way\x120\n" +
-	"\x06shares\x18\xb6\x02 \x03(\v2\x17.redoubt.admin.v1.ShareR\x06sharesB\x0e\n" +
+	"\x06shares\x18\xb6\x02 \x03(\v2\x17.redoubt.admin.v1.ShareR\x06shares\x12A\n" +
+	"\brollback\x18\xc0\x02 \x01(\v2$.redoubt.admin.v1.UnfinishedRollbackR\brollbackB\x0e\n" +
 	"\f_lag_secondsB\x15\n" +
-	"\x13_rpo_target_seconds\"\xc5\x02\n" +
+	"\x13_rpo_target_seconds\"l\n" +
+	"\x12UnfinishedRollback\x12\x14\n" +
+	"\x05point\x18\x01 \x01(\tR\x05point\x12\x0e\n" +
+	"\x02by\x18\x02 \x01(\tR\x02by\x120\n" +
+	"\x05began\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05began\"\xc5\x02\n" +
 	"\x0fRetentionStatus\x12\x14\n" +
 	"\x05plans\x18\x01 \x01(\x04R\x05plans\x12#\n" +
 	"\rsegments_left\x18\x02 \x01(\x04R\fsegmentsLeft\x12)\n" +
@@ -10238,13 +10329,14 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x10allow_unreadable\x18\x14 \x01(\bR\x0fallowUnreadable\x12\x1c\n" +
 	"\tall_steps\x18\xac\x02 \x01(\bR\ballSteps\x12\x1c\n" +
 	"\tcreate_vm\x18\xad\x02 \x01(\bR\bcreateVm\x12&\n" +
-	"\x0erescue_address\x18\xae\x02 \x01(\tR\rrescueAddress\"\xe3\x01\n" +
+	"\x0erescue_address\x18\xae\x02 \x01(\tR\rrescueAddress\"\xa6\x02\n" +
 	"\x15CheckFailoverResponse\x12-\n" +
 	"\x02vm\x18\xac\x02 \x01(\v2\x1c.redoubt.admin.v1.FailbackVMR\x02vm\x127\n" +
 	"\x06checks\x18\x01 \x03(\v2\x1f.redoubt.admin.v1.FailoverCheckR\x06checks\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\bR\x05ready\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\x128\n" +
-	"\x06outage\x18\x04 \x01(\v2 .redoubt.admin.v1.OutageEstimateR\x06outage\"c\n" +
+	"\x06outage\x18\x04 \x01(\v2 .redoubt.admin.v1.OutageEstimateR\x06outage\x12A\n" +
+	"\fconsequences\x18\x05 \x03(\v2\x1d.redoubt.admin.v1.ConsequenceR\fconsequences\"c\n" +
 	"\rFailoverCheck\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06result\x18\x02 \x01(\tR\x06result\x12\x12\n" +
@@ -10326,7 +10418,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x122\n" +
 	"\aextents\x18\x04 \x03(\v2\x18.redoubt.admin.v1.ExtentR\aextents\x12\x1c\n" +
-	"\ttruncated\x18\x05 \x01(\bR\ttruncated\"\xcd\x01\n" +
+	"\ttruncated\x18\x05 \x01(\bR\ttruncated\"\x90\x02\n" +
 	"\vErrorDetail\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02op\x18\x02 \x01(\tR\x02op\x12\x16\n" +
@@ -10335,7 +10427,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x14\n" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
 	"\vdescription\x18\a \x01(\tR\vdescription\x12\x18\n" +
-	"\arequest\x18\b \x01(\tR\arequest2\xd3x\n" +
+	"\arequest\x18\b \x01(\tR\arequest\x12A\n" +
+	"\fconsequences\x18\t \x03(\v2\x1d.redoubt.admin.v1.ConsequenceR\fconsequences2\xb4y\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -10434,7 +10527,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x0fStartVMFailback\x12(.redoubt.admin.v1.StartVMFailbackRequest\x1a).redoubt.admin.v1.StartVMFailbackResponse\x12Q\n" +
 	"\bRollback\x12!.redoubt.admin.v1.RollbackRequest\x1a\".redoubt.admin.v1.RollbackResponse\x12f\n" +
 	"\x0fPlannedFailover\x12(.redoubt.admin.v1.PlannedFailoverRequest\x1a).redoubt.admin.v1.PlannedFailoverResponse\x12e\n" +
-	"\rCheckFailover\x12&.redoubt.admin.v1.CheckFailoverRequest\x1a'.redoubt.admin.v1.CheckFailoverResponse\"\x03\x90\x02\x01\x12V\n" +
+	"\rCheckFailover\x12&.redoubt.admin.v1.CheckFailoverRequest\x1a'.redoubt.admin.v1.CheckFailoverResponse\"\x03\x90\x02\x01\x12_\n" +
+	"\vPreviewCall\x12$.redoubt.admin.v1.PreviewCallRequest\x1a%.redoubt.admin.v1.PreviewCallResponse\"\x03\x90\x02\x01\x12V\n" +
 	"\bDiagnose\x12!.redoubt.admin.v1.DiagnoseRequest\x1a\".redoubt.admin.v1.DiagnoseResponse\"\x03\x90\x02\x01\x12u\n" +
 	"\x14DismissChecklistItem\x12-.redoubt.admin.v1.DismissChecklistItemRequest\x1a..redoubt.admin.v1.DismissChecklistItemResponse\x12q\n" +
 	"\x11CheckReachability\x12*.redoubt.admin.v1.CheckReachabilityRequest\x1a+.redoubt.admin.v1.CheckReachabilityResponse\"\x03\x90\x02\x01\x12V\n" +
@@ -10537,7 +10631,7 @@ func file_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_admin_v1_admin_proto_rawDescData
 }
 
-var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 114)
+var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 115)
 var file_admin_v1_admin_proto_goTypes = []any{
 	(*Position)(nil),                     // 0: redoubt.admin.v1.Position
 	(*Fork)(nil),                         // 1: redoubt.admin.v1.Fork
@@ -10551,906 +10645,916 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*NodeInfo)(nil),                     // 9: redoubt.admin.v1.NodeInfo
 	(*Certificate)(nil),                  // 10: redoubt.admin.v1.Certificate
 	(*Group)(nil),                        // 11: redoubt.admin.v1.Group
-	(*RetentionStatus)(nil),              // 12: redoubt.admin.v1.RetentionStatus
-	(*CopyProgress)(nil),                 // 13: redoubt.admin.v1.CopyProgress
-	(*Journal)(nil),                      // 14: redoubt.admin.v1.Journal
-	(*Link)(nil),                         // 15: redoubt.admin.v1.Link
-	(*Redundancy)(nil),                   // 16: redoubt.admin.v1.Redundancy
-	(*Healing)(nil),                      // 17: redoubt.admin.v1.Healing
-	(*Repair)(nil),                       // 18: redoubt.admin.v1.Repair
-	(*Scrub)(nil),                        // 19: redoubt.admin.v1.Scrub
-	(*ScrubFindings)(nil),                // 20: redoubt.admin.v1.ScrubFindings
-	(*ScrubRequest)(nil),                 // 21: redoubt.admin.v1.ScrubRequest
-	(*ScrubResponse)(nil),                // 22: redoubt.admin.v1.ScrubResponse
-	(*Promotion)(nil),                    // 23: redoubt.admin.v1.Promotion
-	(*Reverse)(nil),                      // 24: redoubt.admin.v1.Reverse
-	(*ClusterNode)(nil),                  // 25: redoubt.admin.v1.ClusterNode
-	(*Histogram)(nil),                    // 26: redoubt.admin.v1.Histogram
-	(*HistogramBucket)(nil),              // 27: redoubt.admin.v1.HistogramBucket
-	(*DiskFigures)(nil),                  // 28: redoubt.admin.v1.DiskFigures
-	(*DiskRates)(nil),                    // 29: redoubt.admin.v1.DiskRates
-	(*GroupFigures)(nil),                 // 30: redoubt.admin.v1.GroupFigures
-	(*JournalFigures)(nil),               // 31: redoubt.admin.v1.JournalFigures
-	(*JournalRates)(nil),                 // 32: redoubt.admin.v1.JournalRates
-	(*ShipFigures)(nil),                  // 33: redoubt.admin.v1.ShipFigures
-	(*ShipRates)(nil),                    // 34: redoubt.admin.v1.ShipRates
-	(*ListPointsRequest)(nil),            // 35: redoubt.admin.v1.ListPointsRequest
-	(*ListPointsResponse)(nil),           // 36: redoubt.admin.v1.ListPointsResponse
-	(*Point)(nil),                        // 37: redoubt.admin.v1.Point
-	(*AddBookmarkRequest)(nil),           // 38: redoubt.admin.v1.AddBookmarkRequest
-	(*AddBookmarkResponse)(nil),          // 39: redoubt.admin.v1.AddBookmarkResponse
-	(*RetentionTier)(nil),                // 40: redoubt.admin.v1.RetentionTier
-	(*Pin)(nil),                          // 41: redoubt.admin.v1.Pin
-	(*GetRetentionRequest)(nil),          // 42: redoubt.admin.v1.GetRetentionRequest
-	(*GetRetentionResponse)(nil),         // 43: redoubt.admin.v1.GetRetentionResponse
-	(*PlanRetentionRequest)(nil),         // 44: redoubt.admin.v1.PlanRetentionRequest
-	(*RetentionReason)(nil),              // 45: redoubt.admin.v1.RetentionReason
-	(*PlanRetentionResponse)(nil),        // 46: redoubt.admin.v1.PlanRetentionResponse
-	(*SetRetentionRequest)(nil),          // 47: redoubt.admin.v1.SetRetentionRequest
-	(*SetRetentionResponse)(nil),         // 48: redoubt.admin.v1.SetRetentionResponse
-	(*PinPointRequest)(nil),              // 49: redoubt.admin.v1.PinPointRequest
-	(*PinPointResponse)(nil),             // 50: redoubt.admin.v1.PinPointResponse
-	(*UnpinPointRequest)(nil),            // 51: redoubt.admin.v1.UnpinPointRequest
-	(*UnpinPointResponse)(nil),           // 52: redoubt.admin.v1.UnpinPointResponse
-	(*HoldPointRequest)(nil),             // 53: redoubt.admin.v1.HoldPointRequest
-	(*HoldPointResponse)(nil),            // 54: redoubt.admin.v1.HoldPointResponse
-	(*AcceptLossRequest)(nil),            // 55: redoubt.admin.v1.AcceptLossRequest
-	(*AcceptLossResponse)(nil),           // 56: redoubt.admin.v1.AcceptLossResponse
-	(*ConfirmClockRequest)(nil),          // 57: redoubt.admin.v1.ConfirmClockRequest
-	(*ConfirmClockResponse)(nil),         // 58: redoubt.admin.v1.ConfirmClockResponse
-	(*ListExportsRequest)(nil),           // 59: redoubt.admin.v1.ListExportsRequest
-	(*ListExportsResponse)(nil),          // 60: redoubt.admin.v1.ListExportsResponse
-	(*Export)(nil),                       // 61: redoubt.admin.v1.Export
-	(*Hydration)(nil),                    // 62: redoubt.admin.v1.Hydration
-	(*ReadPointRequest)(nil),             // 63: redoubt.admin.v1.ReadPointRequest
-	(*ReadPointResponse)(nil),            // 64: redoubt.admin.v1.ReadPointResponse
-	(*PointHeader)(nil),                  // 65: redoubt.admin.v1.PointHeader
-	(*PointData)(nil),                    // 66: redoubt.admin.v1.PointData
-	(*PointEnd)(nil),                     // 67: redoubt.admin.v1.PointEnd
-	(*TestFailoverRequest)(nil),          // 68: redoubt.admin.v1.TestFailoverRequest
-	(*TestFailoverResponse)(nil),         // 69: redoubt.admin.v1.TestFailoverResponse
-	(*CleanupTestRequest)(nil),           // 70: redoubt.admin.v1.CleanupTestRequest
-	(*CleanupTestResponse)(nil),          // 71: redoubt.admin.v1.CleanupTestResponse
-	(*UnplannedFailoverRequest)(nil),     // 72: redoubt.admin.v1.UnplannedFailoverRequest
-	(*UnplannedFailoverResponse)(nil),    // 73: redoubt.admin.v1.UnplannedFailoverResponse
-	(*ChangeRecoveryPointRequest)(nil),   // 74: redoubt.admin.v1.ChangeRecoveryPointRequest
-	(*ChangeRecoveryPointResponse)(nil),  // 75: redoubt.admin.v1.ChangeRecoveryPointResponse
-	(*CommitFailoverRequest)(nil),        // 76: redoubt.admin.v1.CommitFailoverRequest
-	(*CommitFailoverResponse)(nil),       // 77: redoubt.admin.v1.CommitFailoverResponse
-	(*MoveProductionRequest)(nil),        // 78: redoubt.admin.v1.MoveProductionRequest
-	(*MoveProductionResponse)(nil),       // 79: redoubt.admin.v1.MoveProductionResponse
-	(*Production)(nil),                   // 80: redoubt.admin.v1.Production
-	(*CancelFailoverRequest)(nil),        // 81: redoubt.admin.v1.CancelFailoverRequest
-	(*CancelFailoverResponse)(nil),       // 82: redoubt.admin.v1.CancelFailoverResponse
-	(*ReverseReplicateRequest)(nil),      // 83: redoubt.admin.v1.ReverseReplicateRequest
-	(*ReverseReplicateResponse)(nil),     // 84: redoubt.admin.v1.ReverseReplicateResponse
-	(*FailbackRequest)(nil),              // 85: redoubt.admin.v1.FailbackRequest
-	(*StartVMFailbackRequest)(nil),       // 86: redoubt.admin.v1.StartVMFailbackRequest
-	(*StartVMFailbackResponse)(nil),      // 87: redoubt.admin.v1.StartVMFailbackResponse
-	(*VMFailback)(nil),                   // 88: redoubt.admin.v1.VMFailback
-	(*FailbackVM)(nil),                   // 89: redoubt.admin.v1.FailbackVM
-	(*RollbackRequest)(nil),              // 90: redoubt.admin.v1.RollbackRequest
-	(*RollbackResponse)(nil),             // 91: redoubt.admin.v1.RollbackResponse
-	(*FailbackResponse)(nil),             // 92: redoubt.admin.v1.FailbackResponse
-	(*CheckFailoverRequest)(nil),         // 93: redoubt.admin.v1.CheckFailoverRequest
-	(*CheckFailoverResponse)(nil),        // 94: redoubt.admin.v1.CheckFailoverResponse
-	(*FailoverCheck)(nil),                // 95: redoubt.admin.v1.FailoverCheck
-	(*CheckReachabilityRequest)(nil),     // 96: redoubt.admin.v1.CheckReachabilityRequest
-	(*CheckReachabilityResponse)(nil),    // 97: redoubt.admin.v1.CheckReachabilityResponse
-	(*AddNodeRequest)(nil),               // 98: redoubt.admin.v1.AddNodeRequest
-	(*AddNodeResponse)(nil),              // 99: redoubt.admin.v1.AddNodeResponse
-	(*DrainNodeRequest)(nil),             // 100: redoubt.admin.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),            // 101: redoubt.admin.v1.DrainNodeResponse
-	(*ReplaceNodeRequest)(nil),           // 102: redoubt.admin.v1.ReplaceNodeRequest
-	(*ReplaceNodeResponse)(nil),          // 103: redoubt.admin.v1.ReplaceNodeResponse
-	(*RemoveNodeRequest)(nil),            // 104: redoubt.admin.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),           // 105: redoubt.admin.v1.RemoveNodeResponse
-	(*GetLossReceiptRequest)(nil),        // 106: redoubt.admin.v1.GetLossReceiptRequest
-	(*GetLossReceiptResponse)(nil),       // 107: redoubt.admin.v1.GetLossReceiptResponse
-	(*LossReceipt)(nil),                  // 108: redoubt.admin.v1.LossReceipt
-	(*LostWrite)(nil),                    // 109: redoubt.admin.v1.LostWrite
-	(*DiskExtents)(nil),                  // 110: redoubt.admin.v1.DiskExtents
-	(*ErrorDetail)(nil),                  // 111: redoubt.admin.v1.ErrorDetail
-	nil,                                  // 112: redoubt.admin.v1.LossReceipt.MissingDisksEntry
-	nil,                                  // 113: redoubt.admin.v1.LossReceipt.BranchWritesEntry
-	(*timestamppb.Timestamp)(nil),        // 114: google.protobuf.Timestamp
-	(*JoinProgress)(nil),                 // 115: redoubt.admin.v1.JoinProgress
-	(*Share)(nil),                        // 116: redoubt.admin.v1.Share
-	(*Operation)(nil),                    // 117: redoubt.admin.v1.Operation
-	(*Relay)(nil),                        // 118: redoubt.admin.v1.Relay
-	(*Health)(nil),                       // 119: redoubt.admin.v1.Health
-	(*VerifyStatus)(nil),                 // 120: redoubt.admin.v1.VerifyStatus
-	(*Job)(nil),                          // 121: redoubt.admin.v1.Job
-	(*Placement)(nil),                    // 122: redoubt.admin.v1.Placement
-	(*Delays)(nil),                       // 123: redoubt.admin.v1.Delays
-	(*Standing)(nil),                     // 124: redoubt.admin.v1.Standing
-	(*Overflow)(nil),                     // 125: redoubt.admin.v1.Overflow
-	(*Gap)(nil),                          // 126: redoubt.admin.v1.Gap
-	(*BookmarkFigures)(nil),              // 127: redoubt.admin.v1.BookmarkFigures
-	(*Check)(nil),                        // 128: redoubt.admin.v1.Check
-	(*Machine)(nil),                      // 129: redoubt.admin.v1.Machine
-	(*Capture)(nil),                      // 130: redoubt.admin.v1.Capture
-	(*GroupArchive)(nil),                 // 131: redoubt.admin.v1.GroupArchive
-	(*Way)(nil),                          // 132: redoubt.admin.v1.Way
-	(*durationpb.Duration)(nil),          // 133: google.protobuf.Duration
-	(*RetentionLock)(nil),                // 134: redoubt.admin.v1.RetentionLock
-	(*Proof)(nil),                        // 135: redoubt.admin.v1.Proof
-	(*OverlaySpan)(nil),                  // 136: redoubt.admin.v1.OverlaySpan
-	(*Suspicion)(nil),                    // 137: redoubt.admin.v1.Suspicion
-	(*ArchivedPoint)(nil),                // 138: redoubt.admin.v1.ArchivedPoint
-	(*PointDisk)(nil),                    // 139: redoubt.admin.v1.PointDisk
-	(BookmarkKind)(0),                    // 140: redoubt.admin.v1.BookmarkKind
-	(*HookStep)(nil),                     // 141: redoubt.admin.v1.HookStep
-	(*HeldRequest)(nil),                  // 142: redoubt.admin.v1.HeldRequest
-	(*PowerOff)(nil),                     // 143: redoubt.admin.v1.PowerOff
-	(*OutageEstimate)(nil),               // 144: redoubt.admin.v1.OutageEstimate
-	(*GetLagHistoryRequest)(nil),         // 145: redoubt.admin.v1.GetLagHistoryRequest
-	(*GetReportRequest)(nil),             // 146: redoubt.admin.v1.GetReportRequest
-	(*GetTimelineRequest)(nil),           // 147: redoubt.admin.v1.GetTimelineRequest
-	(*ListSuspicionsRequest)(nil),        // 148: redoubt.admin.v1.ListSuspicionsRequest
-	(*CloseSuspicionRequest)(nil),        // 149: redoubt.admin.v1.CloseSuspicionRequest
-	(*ResolvePointRequest)(nil),          // 150: redoubt.admin.v1.ResolvePointRequest
-	(*ListFilesRequest)(nil),             // 151: redoubt.admin.v1.ListFilesRequest
-	(*ReadFileRequest)(nil),              // 152: redoubt.admin.v1.ReadFileRequest
-	(*ReadTreeRequest)(nil),              // 153: redoubt.admin.v1.ReadTreeRequest
-	(*ListFileVersionsRequest)(nil),      // 154: redoubt.admin.v1.ListFileVersionsRequest
-	(*RestoreFilesRequest)(nil),          // 155: redoubt.admin.v1.RestoreFilesRequest
-	(*ListEventsRequest)(nil),            // 156: redoubt.admin.v1.ListEventsRequest
-	(*VerifyEventsRequest)(nil),          // 157: redoubt.admin.v1.VerifyEventsRequest
-	(*AcceptEventsRequest)(nil),          // 158: redoubt.admin.v1.AcceptEventsRequest
-	(*ForwardEventsRequest)(nil),         // 159: redoubt.admin.v1.ForwardEventsRequest
-	(*GetEventForwardingRequest)(nil),    // 160: redoubt.admin.v1.GetEventForwardingRequest
-	(*StartMachineRequest)(nil),          // 161: redoubt.admin.v1.StartMachineRequest
-	(*GetPlacementRequest)(nil),          // 162: redoubt.admin.v1.GetPlacementRequest
-	(*GetScreenshotRequest)(nil),         // 163: redoubt.admin.v1.GetScreenshotRequest
-	(*MapMachinesRequest)(nil),           // 164: redoubt.admin.v1.MapMachinesRequest
-	(*ListMachineMappingsRequest)(nil),   // 165: redoubt.admin.v1.ListMachineMappingsRequest
-	(*CheckMachinesRequest)(nil),         // 166: redoubt.admin.v1.CheckMachinesRequest
-	(*AddBookmarkSetRequest)(nil),        // 167: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),               // 168: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),         // 169: redoubt.admin.v1.ListBookmarksRequest
-	(*LockRetentionRequest)(nil),         // 170: redoubt.admin.v1.LockRetentionRequest
-	(*UnlockRetentionRequest)(nil),       // 171: redoubt.admin.v1.UnlockRetentionRequest
-	(*GetLockSettingsRequest)(nil),       // 172: redoubt.admin.v1.GetLockSettingsRequest
-	(*SetLockSettingsRequest)(nil),       // 173: redoubt.admin.v1.SetLockSettingsRequest
-	(*GetSafeguardsRequest)(nil),         // 174: redoubt.admin.v1.GetSafeguardsRequest
-	(*SetSafeguardsRequest)(nil),         // 175: redoubt.admin.v1.SetSafeguardsRequest
-	(*ListRequestsRequest)(nil),          // 176: redoubt.admin.v1.ListRequestsRequest
-	(*ApproveRequestRequest)(nil),        // 177: redoubt.admin.v1.ApproveRequestRequest
-	(*CancelRequestRequest)(nil),         // 178: redoubt.admin.v1.CancelRequestRequest
-	(*ResynchroniseRequest)(nil),         // 179: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),               // 180: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),            // 181: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),             // 182: redoubt.admin.v1.ListLinksRequest
-	(*ListAlertsRequest)(nil),            // 183: redoubt.admin.v1.ListAlertsRequest
-	(*PutAlertChannelRequest)(nil),       // 184: redoubt.admin.v1.PutAlertChannelRequest
-	(*DeleteAlertChannelRequest)(nil),    // 185: redoubt.admin.v1.DeleteAlertChannelRequest
-	(*SetAlertTimingRequest)(nil),        // 186: redoubt.admin.v1.SetAlertTimingRequest
-	(*TestAlertsRequest)(nil),            // 187: redoubt.admin.v1.TestAlertsRequest
-	(*SetArchiveRequest)(nil),            // 188: redoubt.admin.v1.SetArchiveRequest
-	(*RemoveArchiveRequest)(nil),         // 189: redoubt.admin.v1.RemoveArchiveRequest
-	(*GetArchiveRequest)(nil),            // 190: redoubt.admin.v1.GetArchiveRequest
-	(*ArchivePointRequest)(nil),          // 191: redoubt.admin.v1.ArchivePointRequest
-	(*ConnectVCenterRequest)(nil),        // 192: redoubt.admin.v1.ConnectVCenterRequest
-	(*DisconnectVCenterRequest)(nil),     // 193: redoubt.admin.v1.DisconnectVCenterRequest
-	(*GetVCenterRequest)(nil),            // 194: redoubt.admin.v1.GetVCenterRequest
-	(*ForgetVCenterMatchRequest)(nil),    // 195: redoubt.admin.v1.ForgetVCenterMatchRequest
-	(*ListVCenterMachinesRequest)(nil),   // 196: redoubt.admin.v1.ListVCenterMachinesRequest
-	(*DropSpoolRequest)(nil),             // 197: redoubt.admin.v1.DropSpoolRequest
-	(*ExportSeedRequest)(nil),            // 198: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),            // 199: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),                // 200: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),             // 201: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),       // 202: redoubt.admin.v1.PlannedFailoverRequest
-	(*DiagnoseRequest)(nil),              // 203: redoubt.admin.v1.DiagnoseRequest
-	(*DismissChecklistItemRequest)(nil),  // 204: redoubt.admin.v1.DismissChecklistItemRequest
-	(*ListJobsRequest)(nil),              // 205: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),                // 206: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),             // 207: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),          // 208: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),            // 209: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),          // 210: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),            // 211: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),           // 212: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),        // 213: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),          // 214: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),           // 215: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),              // 216: redoubt.admin.v1.RunCheckRequest
-	(*BisectRequest)(nil),                // 217: redoubt.admin.v1.BisectRequest
-	(*ListChecksRequest)(nil),            // 218: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),              // 219: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),            // 220: redoubt.admin.v1.RemoveDiskRequest
-	(*ShareDiskRequest)(nil),             // 221: redoubt.admin.v1.ShareDiskRequest
-	(*UnshareDiskRequest)(nil),           // 222: redoubt.admin.v1.UnshareDiskRequest
-	(*CheckSharingRequest)(nil),          // 223: redoubt.admin.v1.CheckSharingRequest
-	(*SetMachineRequest)(nil),            // 224: redoubt.admin.v1.SetMachineRequest
-	(*ProbeMachineRequest)(nil),          // 225: redoubt.admin.v1.ProbeMachineRequest
-	(*ListMachinesRequest)(nil),          // 226: redoubt.admin.v1.ListMachinesRequest
-	(*ProtectMachineRequest)(nil),        // 227: redoubt.admin.v1.ProtectMachineRequest
-	(*ReleaseMachineRequest)(nil),        // 228: redoubt.admin.v1.ReleaseMachineRequest
-	(*ListHostDisksRequest)(nil),         // 229: redoubt.admin.v1.ListHostDisksRequest
-	(*CreateGroupRequest)(nil),           // 230: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),           // 231: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),           // 232: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),             // 233: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),           // 234: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),            // 235: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),           // 236: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),             // 237: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),           // 238: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                  // 239: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),            // 240: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),       // 241: redoubt.admin.v1.RotateAuthorityRequest
-	(*GetKeysRequest)(nil),               // 242: redoubt.admin.v1.GetKeysRequest
-	(*InitKeysRequest)(nil),              // 243: redoubt.admin.v1.InitKeysRequest
-	(*VerifyRecoveryKeyRequest)(nil),     // 244: redoubt.admin.v1.VerifyRecoveryKeyRequest
-	(*RotateKeysRequest)(nil),            // 245: redoubt.admin.v1.RotateKeysRequest
-	(*InviteToConsoleRequest)(nil),       // 246: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),      // 247: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*GetSiteSettingsRequest)(nil),       // 248: redoubt.admin.v1.GetSiteSettingsRequest
-	(*CheckSettingRequest)(nil),          // 249: redoubt.admin.v1.CheckSettingRequest
-	(*PutPolicyRequest)(nil),             // 250: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),         // 251: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),             // 252: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),          // 253: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),          // 254: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),         // 255: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),          // 256: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),             // 257: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),               // 258: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),          // 259: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),             // 260: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),               // 261: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),            // 262: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),             // 263: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),            // 264: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),       // 265: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),         // 266: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),         // 267: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),        // 268: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),           // 269: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),         // 270: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),      // 271: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),        // 272: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),            // 273: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),          // 274: redoubt.admin.v1.GetTimelineResponse
-	(*ListSuspicionsResponse)(nil),       // 275: redoubt.admin.v1.ListSuspicionsResponse
-	(*CloseSuspicionResponse)(nil),       // 276: redoubt.admin.v1.CloseSuspicionResponse
-	(*ResolvePointResponse)(nil),         // 277: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),            // 278: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),             // 279: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),     // 280: redoubt.admin.v1.ListFileVersionsResponse
-	(*RestoreFilesResponse)(nil),         // 281: redoubt.admin.v1.RestoreFilesResponse
-	(*ListEventsResponse)(nil),           // 282: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),         // 283: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),         // 284: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),        // 285: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),   // 286: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),         // 287: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),         // 288: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),        // 289: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),          // 290: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil),  // 291: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),        // 292: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),       // 293: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),              // 294: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),        // 295: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),        // 296: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),      // 297: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                 // 298: redoubt.admin.v1.LockSettings
-	(*GetSafeguardsResponse)(nil),        // 299: redoubt.admin.v1.GetSafeguardsResponse
-	(*SetSafeguardsResponse)(nil),        // 300: redoubt.admin.v1.SetSafeguardsResponse
-	(*ListRequestsResponse)(nil),         // 301: redoubt.admin.v1.ListRequestsResponse
-	(*ApproveRequestResponse)(nil),       // 302: redoubt.admin.v1.ApproveRequestResponse
-	(*CancelRequestResponse)(nil),        // 303: redoubt.admin.v1.CancelRequestResponse
-	(*ResynchroniseResponse)(nil),        // 304: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),              // 305: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),           // 306: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),            // 307: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),           // 308: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),      // 309: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),   // 310: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),       // 311: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),           // 312: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),           // 313: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),        // 314: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),           // 315: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),         // 316: redoubt.admin.v1.ArchivePointResponse
-	(*ConnectVCenterResponse)(nil),       // 317: redoubt.admin.v1.ConnectVCenterResponse
-	(*DisconnectVCenterResponse)(nil),    // 318: redoubt.admin.v1.DisconnectVCenterResponse
-	(*GetVCenterResponse)(nil),           // 319: redoubt.admin.v1.GetVCenterResponse
-	(*ForgetVCenterMatchResponse)(nil),   // 320: redoubt.admin.v1.ForgetVCenterMatchResponse
-	(*ListVCenterMachinesResponse)(nil),  // 321: redoubt.admin.v1.ListVCenterMachinesResponse
-	(*DropSpoolResponse)(nil),            // 322: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),           // 323: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),           // 324: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),               // 325: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),            // 326: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),      // 327: redoubt.admin.v1.PlannedFailoverResponse
-	(*DiagnoseResponse)(nil),             // 328: redoubt.admin.v1.DiagnoseResponse
-	(*DismissChecklistItemResponse)(nil), // 329: redoubt.admin.v1.DismissChecklistItemResponse
-	(*ListJobsResponse)(nil),             // 330: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),               // 331: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),            // 332: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),         // 333: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),           // 334: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),         // 335: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),           // 336: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),          // 337: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),       // 338: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),         // 339: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),          // 340: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),             // 341: redoubt.admin.v1.RunCheckResponse
-	(*BisectResponse)(nil),               // 342: redoubt.admin.v1.BisectResponse
-	(*ListChecksResponse)(nil),           // 343: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),             // 344: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),           // 345: redoubt.admin.v1.RemoveDiskResponse
-	(*ShareDiskResponse)(nil),            // 346: redoubt.admin.v1.ShareDiskResponse
-	(*UnshareDiskResponse)(nil),          // 347: redoubt.admin.v1.UnshareDiskResponse
-	(*CheckSharingResponse)(nil),         // 348: redoubt.admin.v1.CheckSharingResponse
-	(*SetMachineResponse)(nil),           // 349: redoubt.admin.v1.SetMachineResponse
-	(*ProbeMachineResponse)(nil),         // 350: redoubt.admin.v1.ProbeMachineResponse
-	(*ListMachinesResponse)(nil),         // 351: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),       // 352: redoubt.admin.v1.ProtectMachineResponse
-	(*ListHostDisksResponse)(nil),        // 353: redoubt.admin.v1.ListHostDisksResponse
-	(*CreateGroupResponse)(nil),          // 354: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),          // 355: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),          // 356: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),            // 357: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),          // 358: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),           // 359: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),          // 360: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),            // 361: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                 // 362: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),      // 363: redoubt.admin.v1.RotateAuthorityResponse
-	(*GetKeysResponse)(nil),              // 364: redoubt.admin.v1.GetKeysResponse
-	(*InitKeysResponse)(nil),             // 365: redoubt.admin.v1.InitKeysResponse
-	(*VerifyRecoveryKeyResponse)(nil),    // 366: redoubt.admin.v1.VerifyRecoveryKeyResponse
-	(*RotateKeysResponse)(nil),           // 367: redoubt.admin.v1.RotateKeysResponse
-	(*InviteToConsoleResponse)(nil),      // 368: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),     // 369: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*GetSiteSettingsResponse)(nil),      // 370: redoubt.admin.v1.GetSiteSettingsResponse
-	(*CheckSettingResponse)(nil),         // 371: redoubt.admin.v1.CheckSettingResponse
-	(*PutPolicyResponse)(nil),            // 372: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),        // 373: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),            // 374: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),         // 375: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),         // 376: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),        // 377: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),         // 378: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),            // 379: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),              // 380: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),         // 381: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),            // 382: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),              // 383: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),           // 384: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),            // 385: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),           // 386: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),      // 387: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),        // 388: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),        // 389: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),       // 390: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),          // 391: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),        // 392: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),     // 393: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*UnfinishedRollback)(nil),           // 12: redoubt.admin.v1.UnfinishedRollback
+	(*RetentionStatus)(nil),              // 13: redoubt.admin.v1.RetentionStatus
+	(*CopyProgress)(nil),                 // 14: redoubt.admin.v1.CopyProgress
+	(*Journal)(nil),                      // 15: redoubt.admin.v1.Journal
+	(*Link)(nil),                         // 16: redoubt.admin.v1.Link
+	(*Redundancy)(nil),                   // 17: redoubt.admin.v1.Redundancy
+	(*Healing)(nil),                      // 18: redoubt.admin.v1.Healing
+	(*Repair)(nil),                       // 19: redoubt.admin.v1.Repair
+	(*Scrub)(nil),                        // 20: redoubt.admin.v1.Scrub
+	(*ScrubFindings)(nil),                // 21: redoubt.admin.v1.ScrubFindings
+	(*ScrubRequest)(nil),                 // 22: redoubt.admin.v1.ScrubRequest
+	(*ScrubResponse)(nil),                // 23: redoubt.admin.v1.ScrubResponse
+	(*Promotion)(nil),                    // 24: redoubt.admin.v1.Promotion
+	(*Reverse)(nil),                      // 25: redoubt.admin.v1.Reverse
+	(*ClusterNode)(nil),                  // 26: redoubt.admin.v1.ClusterNode
+	(*Histogram)(nil),                    // 27: redoubt.admin.v1.Histogram
+	(*HistogramBucket)(nil),              // 28: redoubt.admin.v1.HistogramBucket
+	(*DiskFigures)(nil),                  // 29: redoubt.admin.v1.DiskFigures
+	(*DiskRates)(nil),                    // 30: redoubt.admin.v1.DiskRates
+	(*GroupFigures)(nil),                 // 31: redoubt.admin.v1.GroupFigures
+	(*JournalFigures)(nil),               // 32: redoubt.admin.v1.JournalFigures
+	(*JournalRates)(nil),                 // 33: redoubt.admin.v1.JournalRates
+	(*ShipFigures)(nil),                  // 34: redoubt.admin.v1.ShipFigures
+	(*ShipRates)(nil),                    // 35: redoubt.admin.v1.ShipRates
+	(*ListPointsRequest)(nil),            // 36: redoubt.admin.v1.ListPointsRequest
+	(*ListPointsResponse)(nil),           // 37: redoubt.admin.v1.ListPointsResponse
+	(*Point)(nil),                        // 38: redoubt.admin.v1.Point
+	(*AddBookmarkRequest)(nil),           // 39: redoubt.admin.v1.AddBookmarkRequest
+	(*AddBookmarkResponse)(nil),          // 40: redoubt.admin.v1.AddBookmarkResponse
+	(*RetentionTier)(nil),                // 41: redoubt.admin.v1.RetentionTier
+	(*Pin)(nil),                          // 42: redoubt.admin.v1.Pin
+	(*GetRetentionRequest)(nil),          // 43: redoubt.admin.v1.GetRetentionRequest
+	(*GetRetentionResponse)(nil),         // 44: redoubt.admin.v1.GetRetentionResponse
+	(*PlanRetentionRequest)(nil),         // 45: redoubt.admin.v1.PlanRetentionRequest
+	(*RetentionReason)(nil),              // 46: redoubt.admin.v1.RetentionReason
+	(*PlanRetentionResponse)(nil),        // 47: redoubt.admin.v1.PlanRetentionResponse
+	(*SetRetentionRequest)(nil),          // 48: redoubt.admin.v1.SetRetentionRequest
+	(*SetRetentionResponse)(nil),         // 49: redoubt.admin.v1.SetRetentionResponse
+	(*PinPointRequest)(nil),              // 50: redoubt.admin.v1.PinPointRequest
+	(*PinPointResponse)(nil),             // 51: redoubt.admin.v1.PinPointResponse
+	(*UnpinPointRequest)(nil),            // 52: redoubt.admin.v1.UnpinPointRequest
+	(*UnpinPointResponse)(nil),           // 53: redoubt.admin.v1.UnpinPointResponse
+	(*HoldPointRequest)(nil),             // 54: redoubt.admin.v1.HoldPointRequest
+	(*HoldPointResponse)(nil),            // 55: redoubt.admin.v1.HoldPointResponse
+	(*AcceptLossRequest)(nil),            // 56: redoubt.admin.v1.AcceptLossRequest
+	(*AcceptLossResponse)(nil),           // 57: redoubt.admin.v1.AcceptLossResponse
+	(*ConfirmClockRequest)(nil),          // 58: redoubt.admin.v1.ConfirmClockRequest
+	(*ConfirmClockResponse)(nil),         // 59: redoubt.admin.v1.ConfirmClockResponse
+	(*ListExportsRequest)(nil),           // 60: redoubt.admin.v1.ListExportsRequest
+	(*ListExportsResponse)(nil),          // 61: redoubt.admin.v1.ListExportsResponse
+	(*Export)(nil),                       // 62: redoubt.admin.v1.Export
+	(*Hydration)(nil),                    // 63: redoubt.admin.v1.Hydration
+	(*ReadPointRequest)(nil),             // 64: redoubt.admin.v1.ReadPointRequest
+	(*ReadPointResponse)(nil),            // 65: redoubt.admin.v1.ReadPointResponse
+	(*PointHeader)(nil),                  // 66: redoubt.admin.v1.PointHeader
+	(*PointData)(nil),                    // 67: redoubt.admin.v1.PointData
+	(*PointEnd)(nil),                     // 68: redoubt.admin.v1.PointEnd
+	(*TestFailoverRequest)(nil),          // 69: redoubt.admin.v1.TestFailoverRequest
+	(*TestFailoverResponse)(nil),         // 70: redoubt.admin.v1.TestFailoverResponse
+	(*CleanupTestRequest)(nil),           // 71: redoubt.admin.v1.CleanupTestRequest
+	(*CleanupTestResponse)(nil),          // 72: redoubt.admin.v1.CleanupTestResponse
+	(*UnplannedFailoverRequest)(nil),     // 73: redoubt.admin.v1.UnplannedFailoverRequest
+	(*UnplannedFailoverResponse)(nil),    // 74: redoubt.admin.v1.UnplannedFailoverResponse
+	(*ChangeRecoveryPointRequest)(nil),   // 75: redoubt.admin.v1.ChangeRecoveryPointRequest
+	(*ChangeRecoveryPointResponse)(nil),  // 76: redoubt.admin.v1.ChangeRecoveryPointResponse
+	(*CommitFailoverRequest)(nil),        // 77: redoubt.admin.v1.CommitFailoverRequest
+	(*CommitFailoverResponse)(nil),       // 78: redoubt.admin.v1.CommitFailoverResponse
+	(*MoveProductionRequest)(nil),        // 79: redoubt.admin.v1.MoveProductionRequest
+	(*MoveProductionResponse)(nil),       // 80: redoubt.admin.v1.MoveProductionResponse
+	(*Production)(nil),                   // 81: redoubt.admin.v1.Production
+	(*CancelFailoverRequest)(nil),        // 82: redoubt.admin.v1.CancelFailoverRequest
+	(*CancelFailoverResponse)(nil),       // 83: redoubt.admin.v1.CancelFailoverResponse
+	(*ReverseReplicateRequest)(nil),      // 84: redoubt.admin.v1.ReverseReplicateRequest
+	(*ReverseReplicateResponse)(nil),     // 85: redoubt.admin.v1.ReverseReplicateResponse
+	(*FailbackRequest)(nil),              // 86: redoubt.admin.v1.FailbackRequest
+	(*StartVMFailbackRequest)(nil),       // 87: redoubt.admin.v1.StartVMFailbackRequest
+	(*StartVMFailbackResponse)(nil),      // 88: redoubt.admin.v1.StartVMFailbackResponse
+	(*VMFailback)(nil),                   // 89: redoubt.admin.v1.VMFailback
+	(*FailbackVM)(nil),                   // 90: redoubt.admin.v1.FailbackVM
+	(*RollbackRequest)(nil),              // 91: redoubt.admin.v1.RollbackRequest
+	(*RollbackResponse)(nil),             // 92: redoubt.admin.v1.RollbackResponse
+	(*FailbackResponse)(nil),             // 93: redoubt.admin.v1.FailbackResponse
+	(*CheckFailoverRequest)(nil),         // 94: redoubt.admin.v1.CheckFailoverRequest
+	(*CheckFailoverResponse)(nil),        // 95: redoubt.admin.v1.CheckFailoverResponse
+	(*FailoverCheck)(nil),                // 96: redoubt.admin.v1.FailoverCheck
+	(*CheckReachabilityRequest)(nil),     // 97: redoubt.admin.v1.CheckReachabilityRequest
+	(*CheckReachabilityResponse)(nil),    // 98: redoubt.admin.v1.CheckReachabilityResponse
+	(*AddNodeRequest)(nil),               // 99: redoubt.admin.v1.AddNodeRequest
+	(*AddNodeResponse)(nil),              // 100: redoubt.admin.v1.AddNodeResponse
+	(*DrainNodeRequest)(nil),             // 101: redoubt.admin.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),            // 102: redoubt.admin.v1.DrainNodeResponse
+	(*ReplaceNodeRequest)(nil),           // 103: redoubt.admin.v1.ReplaceNodeRequest
+	(*ReplaceNodeResponse)(nil),          // 104: redoubt.admin.v1.ReplaceNodeResponse
+	(*RemoveNodeRequest)(nil),            // 105: redoubt.admin.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),           // 106: redoubt.admin.v1.RemoveNodeResponse
+	(*GetLossReceiptRequest)(nil),        // 107: redoubt.admin.v1.GetLossReceiptRequest
+	(*GetLossReceiptResponse)(nil),       // 108: redoubt.admin.v1.GetLossReceiptResponse
+	(*LossReceipt)(nil),                  // 109: redoubt.admin.v1.LossReceipt
+	(*LostWrite)(nil),                    // 110: redoubt.admin.v1.LostWrite
+	(*DiskExtents)(nil),                  // 111: redoubt.admin.v1.DiskExtents
+	(*ErrorDetail)(nil),                  // 112: redoubt.admin.v1.ErrorDetail
+	nil,                                  // 113: redoubt.admin.v1.LossReceipt.MissingDisksEntry
+	nil,                                  // 114: redoubt.admin.v1.LossReceipt.BranchWritesEntry
+	(*timestamppb.Timestamp)(nil),        // 115: google.protobuf.Timestamp
+	(*JoinProgress)(nil),                 // 116: redoubt.admin.v1.JoinProgress
+	(*Share)(nil),                        // 117: redoubt.admin.v1.Share
+	(*Operation)(nil),                    // 118: redoubt.admin.v1.Operation
+	(*Relay)(nil),                        // 119: redoubt.admin.v1.Relay
+	(*Health)(nil),                       // 120: redoubt.admin.v1.Health
+	(*VerifyStatus)(nil),                 // 121: redoubt.admin.v1.VerifyStatus
+	(*Job)(nil),                          // 122: redoubt.admin.v1.Job
+	(*Placement)(nil),                    // 123: redoubt.admin.v1.Placement
+	(*Delays)(nil),                       // 124: redoubt.admin.v1.Delays
+	(*Standing)(nil),                     // 125: redoubt.admin.v1.Standing
+	(*Overflow)(nil),                     // 126: redoubt.admin.v1.Overflow
+	(*Gap)(nil),                          // 127: redoubt.admin.v1.Gap
+	(*BookmarkFigures)(nil),              // 128: redoubt.admin.v1.BookmarkFigures
+	(*Check)(nil),                        // 129: redoubt.admin.v1.Check
+	(*Machine)(nil),                      // 130: redoubt.admin.v1.Machine
+	(*Capture)(nil),                      // 131: redoubt.admin.v1.Capture
+	(*GroupArchive)(nil),                 // 132: redoubt.admin.v1.GroupArchive
+	(*Way)(nil),                          // 133: redoubt.admin.v1.Way
+	(*durationpb.Duration)(nil),          // 134: google.protobuf.Duration
+	(*RetentionLock)(nil),                // 135: redoubt.admin.v1.RetentionLock
+	(*Proof)(nil),                        // 136: redoubt.admin.v1.Proof
+	(*OverlaySpan)(nil),                  // 137: redoubt.admin.v1.OverlaySpan
+	(*Suspicion)(nil),                    // 138: redoubt.admin.v1.Suspicion
+	(*ArchivedPoint)(nil),                // 139: redoubt.admin.v1.ArchivedPoint
+	(*PointDisk)(nil),                    // 140: redoubt.admin.v1.PointDisk
+	(BookmarkKind)(0),                    // 141: redoubt.admin.v1.BookmarkKind
+	(*HookStep)(nil),                     // 142: redoubt.admin.v1.HookStep
+	(*HeldRequest)(nil),                  // 143: redoubt.admin.v1.HeldRequest
+	(*PowerOff)(nil),                     // 144: redoubt.admin.v1.PowerOff
+	(*OutageEstimate)(nil),               // 145: redoubt.admin.v1.OutageEstimate
+	(*Consequence)(nil),                  // 146: redoubt.admin.v1.Consequence
+	(*GetLagHistoryRequest)(nil),         // 147: redoubt.admin.v1.GetLagHistoryRequest
+	(*GetReportRequest)(nil),             // 148: redoubt.admin.v1.GetReportRequest
+	(*GetTimelineRequest)(nil),           // 149: redoubt.admin.v1.GetTimelineRequest
+	(*ListSuspicionsRequest)(nil),        // 150: redoubt.admin.v1.ListSuspicionsRequest
+	(*CloseSuspicionRequest)(nil),        // 151: redoubt.admin.v1.CloseSuspicionRequest
+	(*ResolvePointRequest)(nil),          // 152: redoubt.admin.v1.ResolvePointRequest
+	(*ListFilesRequest)(nil),             // 153: redoubt.admin.v1.ListFilesRequest
+	(*ReadFileRequest)(nil),              // 154: redoubt.admin.v1.ReadFileRequest
+	(*ReadTreeRequest)(nil),              // 155: redoubt.admin.v1.ReadTreeRequest
+	(*ListFileVersionsRequest)(nil),      // 156: redoubt.admin.v1.ListFileVersionsRequest
+	(*RestoreFilesRequest)(nil),          // 157: redoubt.admin.v1.RestoreFilesRequest
+	(*ListEventsRequest)(nil),            // 158: redoubt.admin.v1.ListEventsRequest
+	(*VerifyEventsRequest)(nil),          // 159: redoubt.admin.v1.VerifyEventsRequest
+	(*AcceptEventsRequest)(nil),          // 160: redoubt.admin.v1.AcceptEventsRequest
+	(*ForwardEventsRequest)(nil),         // 161: redoubt.admin.v1.ForwardEventsRequest
+	(*GetEventForwardingRequest)(nil),    // 162: redoubt.admin.v1.GetEventForwardingRequest
+	(*StartMachineRequest)(nil),          // 163: redoubt.admin.v1.StartMachineRequest
+	(*GetPlacementRequest)(nil),          // 164: redoubt.admin.v1.GetPlacementRequest
+	(*GetScreenshotRequest)(nil),         // 165: redoubt.admin.v1.GetScreenshotRequest
+	(*MapMachinesRequest)(nil),           // 166: redoubt.admin.v1.MapMachinesRequest
+	(*ListMachineMappingsRequest)(nil),   // 167: redoubt.admin.v1.ListMachineMappingsRequest
+	(*CheckMachinesRequest)(nil),         // 168: redoubt.admin.v1.CheckMachinesRequest
+	(*AddBookmarkSetRequest)(nil),        // 169: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),               // 170: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),         // 171: redoubt.admin.v1.ListBookmarksRequest
+	(*LockRetentionRequest)(nil),         // 172: redoubt.admin.v1.LockRetentionRequest
+	(*UnlockRetentionRequest)(nil),       // 173: redoubt.admin.v1.UnlockRetentionRequest
+	(*GetLockSettingsRequest)(nil),       // 174: redoubt.admin.v1.GetLockSettingsRequest
+	(*SetLockSettingsRequest)(nil),       // 175: redoubt.admin.v1.SetLockSettingsRequest
+	(*GetSafeguardsRequest)(nil),         // 176: redoubt.admin.v1.GetSafeguardsRequest
+	(*SetSafeguardsRequest)(nil),         // 177: redoubt.admin.v1.SetSafeguardsRequest
+	(*ListRequestsRequest)(nil),          // 178: redoubt.admin.v1.ListRequestsRequest
+	(*ApproveRequestRequest)(nil),        // 179: redoubt.admin.v1.ApproveRequestRequest
+	(*CancelRequestRequest)(nil),         // 180: redoubt.admin.v1.CancelRequestRequest
+	(*ResynchroniseRequest)(nil),         // 181: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),               // 182: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),            // 183: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),             // 184: redoubt.admin.v1.ListLinksRequest
+	(*ListAlertsRequest)(nil),            // 185: redoubt.admin.v1.ListAlertsRequest
+	(*PutAlertChannelRequest)(nil),       // 186: redoubt.admin.v1.PutAlertChannelRequest
+	(*DeleteAlertChannelRequest)(nil),    // 187: redoubt.admin.v1.DeleteAlertChannelRequest
+	(*SetAlertTimingRequest)(nil),        // 188: redoubt.admin.v1.SetAlertTimingRequest
+	(*TestAlertsRequest)(nil),            // 189: redoubt.admin.v1.TestAlertsRequest
+	(*SetArchiveRequest)(nil),            // 190: redoubt.admin.v1.SetArchiveRequest
+	(*RemoveArchiveRequest)(nil),         // 191: redoubt.admin.v1.RemoveArchiveRequest
+	(*GetArchiveRequest)(nil),            // 192: redoubt.admin.v1.GetArchiveRequest
+	(*ArchivePointRequest)(nil),          // 193: redoubt.admin.v1.ArchivePointRequest
+	(*ConnectVCenterRequest)(nil),        // 194: redoubt.admin.v1.ConnectVCenterRequest
+	(*DisconnectVCenterRequest)(nil),     // 195: redoubt.admin.v1.DisconnectVCenterRequest
+	(*GetVCenterRequest)(nil),            // 196: redoubt.admin.v1.GetVCenterRequest
+	(*ForgetVCenterMatchRequest)(nil),    // 197: redoubt.admin.v1.ForgetVCenterMatchRequest
+	(*ListVCenterMachinesRequest)(nil),   // 198: redoubt.admin.v1.ListVCenterMachinesRequest
+	(*DropSpoolRequest)(nil),             // 199: redoubt.admin.v1.DropSpoolRequest
+	(*ExportSeedRequest)(nil),            // 200: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),            // 201: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),                // 202: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),             // 203: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),       // 204: redoubt.admin.v1.PlannedFailoverRequest
+	(*PreviewCallRequest)(nil),           // 205: redoubt.admin.v1.PreviewCallRequest
+	(*DiagnoseRequest)(nil),              // 206: redoubt.admin.v1.DiagnoseRequest
+	(*DismissChecklistItemRequest)(nil),  // 207: redoubt.admin.v1.DismissChecklistItemRequest
+	(*ListJobsRequest)(nil),              // 208: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),                // 209: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),             // 210: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),          // 211: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),            // 212: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),          // 213: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),            // 214: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),           // 215: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),        // 216: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),          // 217: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),           // 218: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),              // 219: redoubt.admin.v1.RunCheckRequest
+	(*BisectRequest)(nil),                // 220: redoubt.admin.v1.BisectRequest
+	(*ListChecksRequest)(nil),            // 221: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),              // 222: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),            // 223: redoubt.admin.v1.RemoveDiskRequest
+	(*ShareDiskRequest)(nil),             // 224: redoubt.admin.v1.ShareDiskRequest
+	(*UnshareDiskRequest)(nil),           // 225: redoubt.admin.v1.UnshareDiskRequest
+	(*CheckSharingRequest)(nil),          // 226: redoubt.admin.v1.CheckSharingRequest
+	(*SetMachineRequest)(nil),            // 227: redoubt.admin.v1.SetMachineRequest
+	(*ProbeMachineRequest)(nil),          // 228: redoubt.admin.v1.ProbeMachineRequest
+	(*ListMachinesRequest)(nil),          // 229: redoubt.admin.v1.ListMachinesRequest
+	(*ProtectMachineRequest)(nil),        // 230: redoubt.admin.v1.ProtectMachineRequest
+	(*ReleaseMachineRequest)(nil),        // 231: redoubt.admin.v1.ReleaseMachineRequest
+	(*ListHostDisksRequest)(nil),         // 232: redoubt.admin.v1.ListHostDisksRequest
+	(*CreateGroupRequest)(nil),           // 233: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),           // 234: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),           // 235: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),             // 236: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),           // 237: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),            // 238: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),           // 239: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),             // 240: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),           // 241: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                  // 242: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),            // 243: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),       // 244: redoubt.admin.v1.RotateAuthorityRequest
+	(*GetKeysRequest)(nil),               // 245: redoubt.admin.v1.GetKeysRequest
+	(*InitKeysRequest)(nil),              // 246: redoubt.admin.v1.InitKeysRequest
+	(*VerifyRecoveryKeyRequest)(nil),     // 247: redoubt.admin.v1.VerifyRecoveryKeyRequest
+	(*RotateKeysRequest)(nil),            // 248: redoubt.admin.v1.RotateKeysRequest
+	(*InviteToConsoleRequest)(nil),       // 249: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),      // 250: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*GetSiteSettingsRequest)(nil),       // 251: redoubt.admin.v1.GetSiteSettingsRequest
+	(*CheckSettingRequest)(nil),          // 252: redoubt.admin.v1.CheckSettingRequest
+	(*PutPolicyRequest)(nil),             // 253: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),         // 254: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),             // 255: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),          // 256: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),          // 257: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),         // 258: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),          // 259: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),             // 260: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),               // 261: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),          // 262: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),             // 263: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),               // 264: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),            // 265: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),             // 266: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),            // 267: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),       // 268: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),         // 269: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),         // 270: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),        // 271: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),           // 272: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),         // 273: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),      // 274: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),        // 275: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),            // 276: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),          // 277: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),       // 278: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),       // 279: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),         // 280: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),            // 281: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),             // 282: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),     // 283: redoubt.admin.v1.ListFileVersionsResponse
+	(*RestoreFilesResponse)(nil),         // 284: redoubt.admin.v1.RestoreFilesResponse
+	(*ListEventsResponse)(nil),           // 285: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),         // 286: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),         // 287: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),        // 288: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),   // 289: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),         // 290: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),         // 291: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),        // 292: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),          // 293: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil),  // 294: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),        // 295: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),       // 296: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),              // 297: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),        // 298: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),        // 299: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),      // 300: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                 // 301: redoubt.admin.v1.LockSettings
+	(*GetSafeguardsResponse)(nil),        // 302: redoubt.admin.v1.GetSafeguardsResponse
+	(*SetSafeguardsResponse)(nil),        // 303: redoubt.admin.v1.SetSafeguardsResponse
+	(*ListRequestsResponse)(nil),         // 304: redoubt.admin.v1.ListRequestsResponse
+	(*ApproveRequestResponse)(nil),       // 305: redoubt.admin.v1.ApproveRequestResponse
+	(*CancelRequestResponse)(nil),        // 306: redoubt.admin.v1.CancelRequestResponse
+	(*ResynchroniseResponse)(nil),        // 307: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),              // 308: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),           // 309: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),            // 310: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),           // 311: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),      // 312: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),   // 313: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),       // 314: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),           // 315: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),           // 316: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),        // 317: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),           // 318: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),         // 319: redoubt.admin.v1.ArchivePointResponse
+	(*ConnectVCenterResponse)(nil),       // 320: redoubt.admin.v1.ConnectVCenterResponse
+	(*DisconnectVCenterResponse)(nil),    // 321: redoubt.admin.v1.DisconnectVCenterResponse
+	(*GetVCenterResponse)(nil),           // 322: redoubt.admin.v1.GetVCenterResponse
+	(*ForgetVCenterMatchResponse)(nil),   // 323: redoubt.admin.v1.ForgetVCenterMatchResponse
+	(*ListVCenterMachinesResponse)(nil),  // 324: redoubt.admin.v1.ListVCenterMachinesResponse
+	(*DropSpoolResponse)(nil),            // 325: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),           // 326: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),           // 327: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),               // 328: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),            // 329: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),      // 330: redoubt.admin.v1.PlannedFailoverResponse
+	(*PreviewCallResponse)(nil),          // 331: redoubt.admin.v1.PreviewCallResponse
+	(*DiagnoseResponse)(nil),             // 332: redoubt.admin.v1.DiagnoseResponse
+	(*DismissChecklistItemResponse)(nil), // 333: redoubt.admin.v1.DismissChecklistItemResponse
+	(*ListJobsResponse)(nil),             // 334: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),               // 335: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),            // 336: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),         // 337: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),           // 338: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),         // 339: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),           // 340: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),          // 341: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),       // 342: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),         // 343: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),          // 344: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),             // 345: redoubt.admin.v1.RunCheckResponse
+	(*BisectResponse)(nil),               // 346: redoubt.admin.v1.BisectResponse
+	(*ListChecksResponse)(nil),           // 347: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),             // 348: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),           // 349: redoubt.admin.v1.RemoveDiskResponse
+	(*ShareDiskResponse)(nil),            // 350: redoubt.admin.v1.ShareDiskResponse
+	(*UnshareDiskResponse)(nil),          // 351: redoubt.admin.v1.UnshareDiskResponse
+	(*CheckSharingResponse)(nil),         // 352: redoubt.admin.v1.CheckSharingResponse
+	(*SetMachineResponse)(nil),           // 353: redoubt.admin.v1.SetMachineResponse
+	(*ProbeMachineResponse)(nil),         // 354: redoubt.admin.v1.ProbeMachineResponse
+	(*ListMachinesResponse)(nil),         // 355: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),       // 356: redoubt.admin.v1.ProtectMachineResponse
+	(*ListHostDisksResponse)(nil),        // 357: redoubt.admin.v1.ListHostDisksResponse
+	(*CreateGroupResponse)(nil),          // 358: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),          // 359: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),          // 360: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),            // 361: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),          // 362: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 363: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),          // 364: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),            // 365: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                 // 366: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),      // 367: redoubt.admin.v1.RotateAuthorityResponse
+	(*GetKeysResponse)(nil),              // 368: redoubt.admin.v1.GetKeysResponse
+	(*InitKeysResponse)(nil),             // 369: redoubt.admin.v1.InitKeysResponse
+	(*VerifyRecoveryKeyResponse)(nil),    // 370: redoubt.admin.v1.VerifyRecoveryKeyResponse
+	(*RotateKeysResponse)(nil),           // 371: redoubt.admin.v1.RotateKeysResponse
+	(*InviteToConsoleResponse)(nil),      // 372: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),     // 373: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*GetSiteSettingsResponse)(nil),      // 374: redoubt.admin.v1.GetSiteSettingsResponse
+	(*CheckSettingResponse)(nil),         // 375: redoubt.admin.v1.CheckSettingResponse
+	(*PutPolicyResponse)(nil),            // 376: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),        // 377: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),            // 378: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),         // 379: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),         // 380: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),        // 381: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),         // 382: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),            // 383: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),              // 384: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),         // 385: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),            // 386: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),              // 387: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),           // 388: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),            // 389: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),           // 390: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),      // 391: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),        // 392: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),        // 393: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),       // 394: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),          // 395: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),        // 396: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),     // 397: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
-	114, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
+	115, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
 	0,   // 1: redoubt.admin.v1.PointSpec.position:type_name -> redoubt.admin.v1.Position
-	28,  // 2: redoubt.admin.v1.Disk.figures:type_name -> redoubt.admin.v1.DiskFigures
-	115, // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
-	116, // 4: redoubt.admin.v1.Disk.share:type_name -> redoubt.admin.v1.Share
+	29,  // 2: redoubt.admin.v1.Disk.figures:type_name -> redoubt.admin.v1.DiskFigures
+	116, // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
+	117, // 4: redoubt.admin.v1.Disk.share:type_name -> redoubt.admin.v1.Share
 	9,   // 5: redoubt.admin.v1.GetStatusResponse.node:type_name -> redoubt.admin.v1.NodeInfo
 	11,  // 6: redoubt.admin.v1.GetStatusResponse.groups:type_name -> redoubt.admin.v1.Group
-	25,  // 7: redoubt.admin.v1.GetStatusResponse.cluster:type_name -> redoubt.admin.v1.ClusterNode
-	17,  // 8: redoubt.admin.v1.GetStatusResponse.healing:type_name -> redoubt.admin.v1.Healing
-	117, // 9: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
-	118, // 10: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
-	114, // 11: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
+	26,  // 7: redoubt.admin.v1.GetStatusResponse.cluster:type_name -> redoubt.admin.v1.ClusterNode
+	18,  // 8: redoubt.admin.v1.GetStatusResponse.healing:type_name -> redoubt.admin.v1.Healing
+	118, // 9: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
+	119, // 10: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
+	115, // 11: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
 	6,   // 12: redoubt.admin.v1.WatchSiteResponse.site:type_name -> redoubt.admin.v1.GetStatusResponse
 	11,  // 13: redoubt.admin.v1.WatchSiteResponse.groups:type_name -> redoubt.admin.v1.Group
-	114, // 14: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
-	114, // 15: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
-	119, // 16: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
+	115, // 14: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
+	115, // 15: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
+	120, // 16: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
 	10,  // 17: redoubt.admin.v1.NodeInfo.certificates:type_name -> redoubt.admin.v1.Certificate
-	114, // 18: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	115, // 18: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
 	1,   // 19: redoubt.admin.v1.Group.lineage:type_name -> redoubt.admin.v1.Fork
 	0,   // 20: redoubt.admin.v1.Group.head:type_name -> redoubt.admin.v1.Position
-	114, // 21: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
+	115, // 21: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
 	0,   // 22: redoubt.admin.v1.Group.committed:type_name -> redoubt.admin.v1.Position
-	114, // 23: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
-	13,  // 24: redoubt.admin.v1.Group.copy:type_name -> redoubt.admin.v1.CopyProgress
-	14,  // 25: redoubt.admin.v1.Group.journal:type_name -> redoubt.admin.v1.Journal
-	15,  // 26: redoubt.admin.v1.Group.link:type_name -> redoubt.admin.v1.Link
-	16,  // 27: redoubt.admin.v1.Group.redundancy:type_name -> redoubt.admin.v1.Redundancy
+	115, // 23: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
+	14,  // 24: redoubt.admin.v1.Group.copy:type_name -> redoubt.admin.v1.CopyProgress
+	15,  // 25: redoubt.admin.v1.Group.journal:type_name -> redoubt.admin.v1.Journal
+	16,  // 26: redoubt.admin.v1.Group.link:type_name -> redoubt.admin.v1.Link
+	17,  // 27: redoubt.admin.v1.Group.redundancy:type_name -> redoubt.admin.v1.Redundancy
 	4,   // 28: redoubt.admin.v1.Group.disks:type_name -> redoubt.admin.v1.Disk
-	23,  // 29: redoubt.admin.v1.Group.promotion:type_name -> redoubt.admin.v1.Promotion
-	80,  // 30: redoubt.admin.v1.Group.production:type_name -> redoubt.admin.v1.Production
-	24,  // 31: redoubt.admin.v1.Group.reverse:type_name -> redoubt.admin.v1.Reverse
-	30,  // 32: redoubt.admin.v1.Group.figures:type_name -> redoubt.admin.v1.GroupFigures
-	12,  // 33: redoubt.admin.v1.Group.retention:type_name -> redoubt.admin.v1.RetentionStatus
-	120, // 34: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	121, // 35: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
-	119, // 36: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
-	122, // 37: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
-	123, // 38: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
-	124, // 39: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
-	125, // 40: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
-	126, // 41: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
-	127, // 42: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
-	128, // 43: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
-	129, // 44: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
-	130, // 45: redoubt.admin.v1.Group.capture:type_name -> redoubt.admin.v1.Capture
-	131, // 46: redoubt.admin.v1.Group.archive:type_name -> redoubt.admin.v1.GroupArchive
-	88,  // 47: redoubt.admin.v1.Group.vm_failback:type_name -> redoubt.admin.v1.VMFailback
-	132, // 48: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
-	116, // 49: redoubt.admin.v1.Group.shares:type_name -> redoubt.admin.v1.Share
-	133, // 50: redoubt.admin.v1.RetentionStatus.compaction_backlog:type_name -> google.protobuf.Duration
-	134, // 51: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
-	31,  // 52: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
-	114, // 53: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
-	33,  // 54: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
-	18,  // 55: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
-	19,  // 56: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
-	114, // 57: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
-	114, // 58: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
-	114, // 59: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
-	20,  // 60: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
-	20,  // 61: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
-	19,  // 62: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
-	18,  // 63: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
-	0,   // 64: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
-	114, // 65: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
-	114, // 66: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
-	114, // 67: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
-	114, // 68: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
-	0,   // 69: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
-	33,  // 70: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
-	135, // 71: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
-	114, // 72: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
-	27,  // 73: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
-	26,  // 74: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 75: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 76: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	29,  // 77: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
-	26,  // 78: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 79: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
-	26,  // 80: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
-	32,  // 81: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
-	34,  // 82: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
-	114, // 83: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
-	37,  // 84: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
-	37,  // 85: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
-	37,  // 86: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
-	40,  // 87: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	126, // 88: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
-	136, // 89: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
-	137, // 90: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
-	138, // 91: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
-	0,   // 92: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
-	114, // 93: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
-	114, // 94: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
-	139, // 95: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
-	140, // 96: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
-	0,   // 97: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
-	114, // 98: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
-	133, // 99: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
-	141, // 100: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
-	114, // 101: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
-	114, // 102: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
-	0,   // 103: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
-	114, // 104: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
-	114, // 105: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
-	114, // 106: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
-	41,  // 107: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
-	40,  // 108: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	133, // 109: redoubt.admin.v1.GetRetentionResponse.compaction_backlog:type_name -> google.protobuf.Duration
-	134, // 110: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
-	142, // 111: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
-	114, // 112: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
-	114, // 113: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
-	114, // 114: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
-	45,  // 115: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
-	45,  // 116: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
-	40,  // 117: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	114, // 118: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
-	142, // 119: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	3,   // 120: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	114, // 121: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
-	41,  // 122: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	142, // 123: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	142, // 124: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	3,   // 125: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	114, // 126: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
-	41,  // 127: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	114, // 128: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
-	61,  // 129: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
-	0,   // 130: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
-	114, // 131: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
-	4,   // 132: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
-	114, // 133: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
-	62,  // 134: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
-	122, // 135: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
-	3,   // 136: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	65,  // 137: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
-	66,  // 138: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
-	67,  // 139: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
-	0,   // 140: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
-	114, // 141: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
-	3,   // 142: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	61,  // 143: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	3,   // 144: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 145: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	61,  // 146: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	120, // 147: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	143, // 148: redoubt.admin.v1.UnplannedFailoverResponse.power_off:type_name -> redoubt.admin.v1.PowerOff
-	3,   // 149: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 150: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	61,  // 151: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
-	0,   // 152: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
-	61,  // 153: redoubt.admin.v1.MoveProductionResponse.export:type_name -> redoubt.admin.v1.Export
-	114, // 154: redoubt.admin.v1.Production.moved:type_name -> google.protobuf.Timestamp
-	0,   // 155: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
-	110, // 156: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
-	88,  // 157: redoubt.admin.v1.StartVMFailbackResponse.failback:type_name -> redoubt.admin.v1.VMFailback
-	92,  // 158: redoubt.admin.v1.VMFailback.result:type_name -> redoubt.admin.v1.FailbackResponse
-	133, // 159: redoubt.admin.v1.RollbackRequest.step_timeout:type_name -> google.protobuf.Duration
-	114, // 160: redoubt.admin.v1.RollbackResponse.time:type_name -> google.protobuf.Timestamp
-	92,  // 161: redoubt.admin.v1.RollbackResponse.failback:type_name -> redoubt.admin.v1.FailbackResponse
-	0,   // 162: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
-	116, // 163: redoubt.admin.v1.FailbackResponse.shares:type_name -> redoubt.admin.v1.Share
-	3,   // 164: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	89,  // 165: redoubt.admin.v1.CheckFailoverResponse.vm:type_name -> redoubt.admin.v1.FailbackVM
-	95,  // 166: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
-	144, // 167: redoubt.admin.v1.CheckFailoverResponse.outage:type_name -> redoubt.admin.v1.OutageEstimate
-	25,  // 168: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 169: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 170: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 171: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	108, // 172: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
-	0,   // 173: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
-	114, // 174: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
-	0,   // 175: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
-	114, // 176: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
-	114, // 177: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
-	114, // 178: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
-	114, // 179: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
-	109, // 180: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
-	110, // 181: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
-	112, // 182: redoubt.admin.v1.LossReceipt.missing_disks:type_name -> redoubt.admin.v1.LossReceipt.MissingDisksEntry
-	113, // 183: redoubt.admin.v1.LossReceipt.branch_writes:type_name -> redoubt.admin.v1.LossReceipt.BranchWritesEntry
-	114, // 184: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
-	2,   // 185: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
-	2,   // 186: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
-	5,   // 187: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
-	35,  // 188: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
-	7,   // 189: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
-	145, // 190: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
-	146, // 191: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
-	147, // 192: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
-	148, // 193: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
-	149, // 194: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
-	150, // 195: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
-	151, // 196: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
-	152, // 197: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
-	153, // 198: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
-	154, // 199: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
-	155, // 200: redoubt.admin.v1.AdminService.RestoreFiles:input_type -> redoubt.admin.v1.RestoreFilesRequest
-	156, // 201: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
-	157, // 202: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
-	158, // 203: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
-	159, // 204: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
-	160, // 205: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
-	59,  // 206: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	106, // 207: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	161, // 208: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
-	162, // 209: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
-	163, // 210: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
-	164, // 211: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
-	165, // 212: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
-	166, // 213: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
-	38,  // 214: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	167, // 215: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	168, // 216: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	169, // 217: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	42,  // 218: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	44,  // 219: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	47,  // 220: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	170, // 221: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
-	171, // 222: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
-	172, // 223: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
-	173, // 224: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
-	49,  // 225: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	51,  // 226: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	53,  // 227: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	57,  // 228: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	55,  // 229: redoubt.admin.v1.AdminService.AcceptLoss:input_type -> redoubt.admin.v1.AcceptLossRequest
-	174, // 230: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
-	175, // 231: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
-	176, // 232: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
-	177, // 233: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
-	178, // 234: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
-	68,  // 235: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	70,  // 236: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	72,  // 237: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	74,  // 238: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	76,  // 239: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	78,  // 240: redoubt.admin.v1.AdminService.MoveProduction:input_type -> redoubt.admin.v1.MoveProductionRequest
-	81,  // 241: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	83,  // 242: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	21,  // 243: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	63,  // 244: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	179, // 245: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	180, // 246: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	181, // 247: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	182, // 248: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	183, // 249: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
-	184, // 250: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
-	185, // 251: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
-	186, // 252: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
-	187, // 253: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
-	188, // 254: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
-	189, // 255: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
-	190, // 256: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
-	191, // 257: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
-	192, // 258: redoubt.admin.v1.AdminService.ConnectVCenter:input_type -> redoubt.admin.v1.ConnectVCenterRequest
-	193, // 259: redoubt.admin.v1.AdminService.DisconnectVCenter:input_type -> redoubt.admin.v1.DisconnectVCenterRequest
-	194, // 260: redoubt.admin.v1.AdminService.GetVCenter:input_type -> redoubt.admin.v1.GetVCenterRequest
-	195, // 261: redoubt.admin.v1.AdminService.ForgetVCenterMatch:input_type -> redoubt.admin.v1.ForgetVCenterMatchRequest
-	196, // 262: redoubt.admin.v1.AdminService.ListVCenterMachines:input_type -> redoubt.admin.v1.ListVCenterMachinesRequest
-	197, // 263: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
-	198, // 264: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	199, // 265: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	200, // 266: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	201, // 267: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	85,  // 268: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	86,  // 269: redoubt.admin.v1.AdminService.StartVMFailback:input_type -> redoubt.admin.v1.StartVMFailbackRequest
-	90,  // 270: redoubt.admin.v1.AdminService.Rollback:input_type -> redoubt.admin.v1.RollbackRequest
-	202, // 271: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	93,  // 272: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
-	203, // 273: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
-	204, // 274: redoubt.admin.v1.AdminService.DismissChecklistItem:input_type -> redoubt.admin.v1.DismissChecklistItemRequest
-	96,  // 275: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
-	205, // 276: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	206, // 277: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	207, // 278: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	208, // 279: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	209, // 280: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	210, // 281: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	211, // 282: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	212, // 283: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	213, // 284: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	214, // 285: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	215, // 286: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	216, // 287: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	217, // 288: redoubt.admin.v1.AdminService.Bisect:input_type -> redoubt.admin.v1.BisectRequest
-	218, // 289: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	219, // 290: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	220, // 291: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	221, // 292: redoubt.admin.v1.AdminService.ShareDisk:input_type -> redoubt.admin.v1.ShareDiskRequest
-	222, // 293: redoubt.admin.v1.AdminService.UnshareDisk:input_type -> redoubt.admin.v1.UnshareDiskRequest
-	223, // 294: redoubt.admin.v1.AdminService.CheckSharing:input_type -> redoubt.admin.v1.CheckSharingRequest
-	224, // 295: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	225, // 296: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
-	226, // 297: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
-	227, // 298: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	228, // 299: redoubt.admin.v1.AdminService.ReleaseMachine:input_type -> redoubt.admin.v1.ReleaseMachineRequest
-	229, // 300: redoubt.admin.v1.AdminService.ListHostDisks:input_type -> redoubt.admin.v1.ListHostDisksRequest
-	230, // 301: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	231, // 302: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	232, // 303: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	233, // 304: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	234, // 305: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	235, // 306: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	236, // 307: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	237, // 308: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	238, // 309: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	239, // 310: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	240, // 311: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	239, // 312: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	239, // 313: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	241, // 314: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	242, // 315: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
-	243, // 316: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
-	244, // 317: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
-	245, // 318: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
-	246, // 319: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	247, // 320: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	98,  // 321: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	100, // 322: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	102, // 323: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	104, // 324: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	248, // 325: redoubt.admin.v1.AdminService.GetSiteSettings:input_type -> redoubt.admin.v1.GetSiteSettingsRequest
-	249, // 326: redoubt.admin.v1.AdminService.CheckSetting:input_type -> redoubt.admin.v1.CheckSettingRequest
-	250, // 327: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	251, // 328: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	252, // 329: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	253, // 330: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	254, // 331: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	255, // 332: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	256, // 333: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	257, // 334: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	258, // 335: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	259, // 336: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	260, // 337: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	261, // 338: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	262, // 339: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	263, // 340: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	264, // 341: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	265, // 342: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	266, // 343: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	267, // 344: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	268, // 345: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	269, // 346: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	270, // 347: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	271, // 348: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 349: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 350: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 351: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	272, // 352: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	273, // 353: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	274, // 354: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	275, // 355: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
-	276, // 356: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
-	277, // 357: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	278, // 358: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	64,  // 359: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	279, // 360: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	280, // 361: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	281, // 362: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
-	282, // 363: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	283, // 364: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	284, // 365: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	285, // 366: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	286, // 367: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	60,  // 368: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	107, // 369: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	287, // 370: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	288, // 371: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	289, // 372: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	290, // 373: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	291, // 374: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	292, // 375: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 376: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	293, // 377: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	294, // 378: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	295, // 379: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 380: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 381: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 382: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	296, // 383: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	297, // 384: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	298, // 385: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	298, // 386: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	50,  // 387: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 388: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 389: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	58,  // 390: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	56,  // 391: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
-	299, // 392: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
-	300, // 393: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
-	301, // 394: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
-	302, // 395: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
-	303, // 396: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
-	69,  // 397: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	71,  // 398: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	73,  // 399: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	75,  // 400: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	77,  // 401: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	79,  // 402: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
-	82,  // 403: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	84,  // 404: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 405: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	64,  // 406: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	304, // 407: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	305, // 408: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	306, // 409: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	307, // 410: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	308, // 411: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	309, // 412: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	310, // 413: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	311, // 414: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	312, // 415: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	313, // 416: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	314, // 417: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	315, // 418: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	316, // 419: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	317, // 420: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
-	318, // 421: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
-	319, // 422: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
-	320, // 423: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
-	321, // 424: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
-	322, // 425: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	323, // 426: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	324, // 427: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	325, // 428: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	326, // 429: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	92,  // 430: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	87,  // 431: redoubt.admin.v1.AdminService.StartVMFailback:output_type -> redoubt.admin.v1.StartVMFailbackResponse
-	91,  // 432: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
-	327, // 433: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	94,  // 434: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	328, // 435: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	329, // 436: redoubt.admin.v1.AdminService.DismissChecklistItem:output_type -> redoubt.admin.v1.DismissChecklistItemResponse
-	97,  // 437: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	330, // 438: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	331, // 439: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	332, // 440: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	333, // 441: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	334, // 442: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	335, // 443: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	336, // 444: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	337, // 445: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	338, // 446: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	339, // 447: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	340, // 448: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	341, // 449: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	342, // 450: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
-	343, // 451: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	344, // 452: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	345, // 453: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	346, // 454: redoubt.admin.v1.AdminService.ShareDisk:output_type -> redoubt.admin.v1.ShareDiskResponse
-	347, // 455: redoubt.admin.v1.AdminService.UnshareDisk:output_type -> redoubt.admin.v1.UnshareDiskResponse
-	348, // 456: redoubt.admin.v1.AdminService.CheckSharing:output_type -> redoubt.admin.v1.CheckSharingResponse
-	349, // 457: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	350, // 458: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
-	351, // 459: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	352, // 460: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	352, // 461: redoubt.admin.v1.AdminService.ReleaseMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	353, // 462: redoubt.admin.v1.AdminService.ListHostDisks:output_type -> redoubt.admin.v1.ListHostDisksResponse
-	354, // 463: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	355, // 464: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	356, // 465: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	357, // 466: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	358, // 467: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	359, // 468: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	360, // 469: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	361, // 470: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	362, // 471: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	362, // 472: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	362, // 473: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	362, // 474: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	362, // 475: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	363, // 476: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	364, // 477: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
-	365, // 478: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
-	366, // 479: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
-	367, // 480: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
-	368, // 481: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	369, // 482: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	99,  // 483: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	101, // 484: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	103, // 485: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	105, // 486: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	370, // 487: redoubt.admin.v1.AdminService.GetSiteSettings:output_type -> redoubt.admin.v1.GetSiteSettingsResponse
-	371, // 488: redoubt.admin.v1.AdminService.CheckSetting:output_type -> redoubt.admin.v1.CheckSettingResponse
-	372, // 489: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	373, // 490: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	374, // 491: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	375, // 492: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	376, // 493: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	377, // 494: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	378, // 495: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	379, // 496: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	380, // 497: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	381, // 498: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	382, // 499: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	383, // 500: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	384, // 501: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	385, // 502: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	386, // 503: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	387, // 504: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	388, // 505: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	389, // 506: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	390, // 507: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	391, // 508: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	392, // 509: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	393, // 510: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	349, // [349:511] is the sub-list for method output_type
-	187, // [187:349] is the sub-list for method input_type
-	187, // [187:187] is the sub-list for extension type_name
-	187, // [187:187] is the sub-list for extension extendee
-	0,   // [0:187] is the sub-list for field type_name
+	24,  // 29: redoubt.admin.v1.Group.promotion:type_name -> redoubt.admin.v1.Promotion
+	81,  // 30: redoubt.admin.v1.Group.production:type_name -> redoubt.admin.v1.Production
+	25,  // 31: redoubt.admin.v1.Group.reverse:type_name -> redoubt.admin.v1.Reverse
+	31,  // 32: redoubt.admin.v1.Group.figures:type_name -> redoubt.admin.v1.GroupFigures
+	13,  // 33: redoubt.admin.v1.Group.retention:type_name -> redoubt.admin.v1.RetentionStatus
+	121, // 34: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	122, // 35: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
+	120, // 36: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
+	123, // 37: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
+	124, // 38: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
+	125, // 39: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
+	126, // 40: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
+	127, // 41: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
+	128, // 42: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
+	129, // 43: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
+	130, // 44: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
+	131, // 45: redoubt.admin.v1.Group.capture:type_name -> redoubt.admin.v1.Capture
+	132, // 46: redoubt.admin.v1.Group.archive:type_name -> redoubt.admin.v1.GroupArchive
+	89,  // 47: redoubt.admin.v1.Group.vm_failback:type_name -> redoubt.admin.v1.VMFailback
+	133, // 48: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
+	117, // 49: redoubt.admin.v1.Group.shares:type_name -> redoubt.admin.v1.Share
+	12,  // 50: redoubt.admin.v1.Group.rollback:type_name -> redoubt.admin.v1.UnfinishedRollback
+	115, // 51: redoubt.admin.v1.UnfinishedRollback.began:type_name -> google.protobuf.Timestamp
+	134, // 52: redoubt.admin.v1.RetentionStatus.compaction_backlog:type_name -> google.protobuf.Duration
+	135, // 53: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
+	32,  // 54: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
+	115, // 55: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
+	34,  // 56: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
+	19,  // 57: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
+	20,  // 58: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
+	115, // 59: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
+	115, // 60: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
+	115, // 61: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
+	21,  // 62: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
+	21,  // 63: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
+	20,  // 64: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
+	19,  // 65: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
+	0,   // 66: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
+	115, // 67: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
+	115, // 68: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
+	115, // 69: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
+	115, // 70: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
+	0,   // 71: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
+	34,  // 72: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
+	136, // 73: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
+	115, // 74: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
+	28,  // 75: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
+	27,  // 76: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	27,  // 77: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	27,  // 78: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	30,  // 79: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
+	27,  // 80: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
+	27,  // 81: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
+	27,  // 82: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
+	33,  // 83: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
+	35,  // 84: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
+	115, // 85: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
+	38,  // 86: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
+	38,  // 87: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
+	38,  // 88: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
+	41,  // 89: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	127, // 90: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
+	137, // 91: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
+	138, // 92: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
+	139, // 93: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
+	0,   // 94: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
+	115, // 95: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
+	115, // 96: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
+	140, // 97: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
+	141, // 98: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
+	0,   // 99: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
+	115, // 100: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
+	134, // 101: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
+	142, // 102: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
+	115, // 103: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
+	115, // 104: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
+	0,   // 105: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
+	115, // 106: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
+	115, // 107: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
+	115, // 108: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
+	42,  // 109: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
+	41,  // 110: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	134, // 111: redoubt.admin.v1.GetRetentionResponse.compaction_backlog:type_name -> google.protobuf.Duration
+	135, // 112: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
+	143, // 113: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
+	115, // 114: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
+	115, // 115: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
+	115, // 116: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
+	46,  // 117: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
+	46,  // 118: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
+	41,  // 119: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	115, // 120: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
+	143, // 121: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	3,   // 122: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	115, // 123: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
+	42,  // 124: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	143, // 125: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	143, // 126: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	3,   // 127: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	115, // 128: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
+	42,  // 129: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	115, // 130: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
+	62,  // 131: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
+	0,   // 132: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
+	115, // 133: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
+	4,   // 134: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
+	115, // 135: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
+	63,  // 136: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
+	123, // 137: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
+	3,   // 138: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	66,  // 139: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
+	67,  // 140: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
+	68,  // 141: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
+	0,   // 142: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
+	115, // 143: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
+	3,   // 144: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	62,  // 145: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	3,   // 146: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	24,  // 147: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	62,  // 148: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	121, // 149: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	144, // 150: redoubt.admin.v1.UnplannedFailoverResponse.power_off:type_name -> redoubt.admin.v1.PowerOff
+	3,   // 151: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	24,  // 152: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	62,  // 153: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
+	0,   // 154: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
+	62,  // 155: redoubt.admin.v1.MoveProductionResponse.export:type_name -> redoubt.admin.v1.Export
+	115, // 156: redoubt.admin.v1.Production.moved:type_name -> google.protobuf.Timestamp
+	0,   // 157: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
+	111, // 158: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
+	89,  // 159: redoubt.admin.v1.StartVMFailbackResponse.failback:type_name -> redoubt.admin.v1.VMFailback
+	93,  // 160: redoubt.admin.v1.VMFailback.result:type_name -> redoubt.admin.v1.FailbackResponse
+	134, // 161: redoubt.admin.v1.RollbackRequest.step_timeout:type_name -> google.protobuf.Duration
+	115, // 162: redoubt.admin.v1.RollbackResponse.time:type_name -> google.protobuf.Timestamp
+	93,  // 163: redoubt.admin.v1.RollbackResponse.failback:type_name -> redoubt.admin.v1.FailbackResponse
+	0,   // 164: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
+	117, // 165: redoubt.admin.v1.FailbackResponse.shares:type_name -> redoubt.admin.v1.Share
+	3,   // 166: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	90,  // 167: redoubt.admin.v1.CheckFailoverResponse.vm:type_name -> redoubt.admin.v1.FailbackVM
+	96,  // 168: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
+	145, // 169: redoubt.admin.v1.CheckFailoverResponse.outage:type_name -> redoubt.admin.v1.OutageEstimate
+	146, // 170: redoubt.admin.v1.CheckFailoverResponse.consequences:type_name -> redoubt.admin.v1.Consequence
+	26,  // 171: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	26,  // 172: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	26,  // 173: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	26,  // 174: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	109, // 175: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
+	0,   // 176: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
+	115, // 177: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
+	0,   // 178: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
+	115, // 179: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
+	115, // 180: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
+	115, // 181: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
+	115, // 182: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
+	110, // 183: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
+	111, // 184: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
+	113, // 185: redoubt.admin.v1.LossReceipt.missing_disks:type_name -> redoubt.admin.v1.LossReceipt.MissingDisksEntry
+	114, // 186: redoubt.admin.v1.LossReceipt.branch_writes:type_name -> redoubt.admin.v1.LossReceipt.BranchWritesEntry
+	115, // 187: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
+	2,   // 188: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
+	2,   // 189: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
+	146, // 190: redoubt.admin.v1.ErrorDetail.consequences:type_name -> redoubt.admin.v1.Consequence
+	5,   // 191: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
+	36,  // 192: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
+	7,   // 193: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
+	147, // 194: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
+	148, // 195: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
+	149, // 196: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
+	150, // 197: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
+	151, // 198: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
+	152, // 199: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
+	153, // 200: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
+	154, // 201: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
+	155, // 202: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
+	156, // 203: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
+	157, // 204: redoubt.admin.v1.AdminService.RestoreFiles:input_type -> redoubt.admin.v1.RestoreFilesRequest
+	158, // 205: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
+	159, // 206: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
+	160, // 207: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
+	161, // 208: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
+	162, // 209: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
+	60,  // 210: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	107, // 211: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	163, // 212: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
+	164, // 213: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
+	165, // 214: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
+	166, // 215: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
+	167, // 216: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
+	168, // 217: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
+	39,  // 218: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	169, // 219: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	170, // 220: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	171, // 221: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	43,  // 222: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	45,  // 223: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	48,  // 224: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	172, // 225: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
+	173, // 226: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
+	174, // 227: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
+	175, // 228: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
+	50,  // 229: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	52,  // 230: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	54,  // 231: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	58,  // 232: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	56,  // 233: redoubt.admin.v1.AdminService.AcceptLoss:input_type -> redoubt.admin.v1.AcceptLossRequest
+	176, // 234: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
+	177, // 235: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
+	178, // 236: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
+	179, // 237: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
+	180, // 238: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
+	69,  // 239: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	71,  // 240: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	73,  // 241: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	75,  // 242: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	77,  // 243: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	79,  // 244: redoubt.admin.v1.AdminService.MoveProduction:input_type -> redoubt.admin.v1.MoveProductionRequest
+	82,  // 245: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	84,  // 246: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	22,  // 247: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	64,  // 248: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	181, // 249: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	182, // 250: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	183, // 251: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	184, // 252: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	185, // 253: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
+	186, // 254: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
+	187, // 255: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
+	188, // 256: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
+	189, // 257: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
+	190, // 258: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
+	191, // 259: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
+	192, // 260: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
+	193, // 261: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
+	194, // 262: redoubt.admin.v1.AdminService.ConnectVCenter:input_type -> redoubt.admin.v1.ConnectVCenterRequest
+	195, // 263: redoubt.admin.v1.AdminService.DisconnectVCenter:input_type -> redoubt.admin.v1.DisconnectVCenterRequest
+	196, // 264: redoubt.admin.v1.AdminService.GetVCenter:input_type -> redoubt.admin.v1.GetVCenterRequest
+	197, // 265: redoubt.admin.v1.AdminService.ForgetVCenterMatch:input_type -> redoubt.admin.v1.ForgetVCenterMatchRequest
+	198, // 266: redoubt.admin.v1.AdminService.ListVCenterMachines:input_type -> redoubt.admin.v1.ListVCenterMachinesRequest
+	199, // 267: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
+	200, // 268: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	201, // 269: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	202, // 270: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	203, // 271: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	86,  // 272: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	87,  // 273: redoubt.admin.v1.AdminService.StartVMFailback:input_type -> redoubt.admin.v1.StartVMFailbackRequest
+	91,  // 274: redoubt.admin.v1.AdminService.Rollback:input_type -> redoubt.admin.v1.RollbackRequest
+	204, // 275: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	94,  // 276: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
+	205, // 277: redoubt.admin.v1.AdminService.PreviewCall:input_type -> redoubt.admin.v1.PreviewCallRequest
+	206, // 278: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
+	207, // 279: redoubt.admin.v1.AdminService.DismissChecklistItem:input_type -> redoubt.admin.v1.DismissChecklistItemRequest
+	97,  // 280: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
+	208, // 281: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	209, // 282: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	210, // 283: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	211, // 284: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	212, // 285: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	213, // 286: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	214, // 287: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	215, // 288: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	216, // 289: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	217, // 290: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	218, // 291: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	219, // 292: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	220, // 293: redoubt.admin.v1.AdminService.Bisect:input_type -> redoubt.admin.v1.BisectRequest
+	221, // 294: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	222, // 295: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	223, // 296: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	224, // 297: redoubt.admin.v1.AdminService.ShareDisk:input_type -> redoubt.admin.v1.ShareDiskRequest
+	225, // 298: redoubt.admin.v1.AdminService.UnshareDisk:input_type -> redoubt.admin.v1.UnshareDiskRequest
+	226, // 299: redoubt.admin.v1.AdminService.CheckSharing:input_type -> redoubt.admin.v1.CheckSharingRequest
+	227, // 300: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	228, // 301: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
+	229, // 302: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
+	230, // 303: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
+	231, // 304: redoubt.admin.v1.AdminService.ReleaseMachine:input_type -> redoubt.admin.v1.ReleaseMachineRequest
+	232, // 305: redoubt.admin.v1.AdminService.ListHostDisks:input_type -> redoubt.admin.v1.ListHostDisksRequest
+	233, // 306: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	234, // 307: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	235, // 308: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	236, // 309: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	237, // 310: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	238, // 311: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	239, // 312: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	240, // 313: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	241, // 314: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	242, // 315: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	243, // 316: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	242, // 317: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	242, // 318: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	244, // 319: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	245, // 320: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
+	246, // 321: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
+	247, // 322: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
+	248, // 323: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
+	249, // 324: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	250, // 325: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	99,  // 326: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	101, // 327: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	103, // 328: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	105, // 329: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	251, // 330: redoubt.admin.v1.AdminService.GetSiteSettings:input_type -> redoubt.admin.v1.GetSiteSettingsRequest
+	252, // 331: redoubt.admin.v1.AdminService.CheckSetting:input_type -> redoubt.admin.v1.CheckSettingRequest
+	253, // 332: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	254, // 333: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	255, // 334: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	256, // 335: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	257, // 336: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	258, // 337: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	259, // 338: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	260, // 339: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	261, // 340: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	262, // 341: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	263, // 342: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	264, // 343: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	265, // 344: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	266, // 345: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	267, // 346: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	268, // 347: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	269, // 348: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	270, // 349: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	271, // 350: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	272, // 351: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	273, // 352: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	274, // 353: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 354: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	37,  // 355: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 356: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	275, // 357: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	276, // 358: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	277, // 359: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	278, // 360: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	279, // 361: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	280, // 362: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	281, // 363: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	65,  // 364: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	282, // 365: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	283, // 366: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	284, // 367: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
+	285, // 368: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	286, // 369: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	287, // 370: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	288, // 371: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	289, // 372: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	61,  // 373: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	108, // 374: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	290, // 375: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	291, // 376: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	292, // 377: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	293, // 378: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	294, // 379: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	295, // 380: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	40,  // 381: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	296, // 382: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	297, // 383: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	298, // 384: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	44,  // 385: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	47,  // 386: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	49,  // 387: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	299, // 388: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	300, // 389: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	301, // 390: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	301, // 391: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	51,  // 392: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	53,  // 393: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	55,  // 394: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	59,  // 395: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	57,  // 396: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
+	302, // 397: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
+	303, // 398: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
+	304, // 399: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
+	305, // 400: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
+	306, // 401: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
+	70,  // 402: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	72,  // 403: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	74,  // 404: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	76,  // 405: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	78,  // 406: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	80,  // 407: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
+	83,  // 408: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	85,  // 409: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	23,  // 410: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	65,  // 411: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	307, // 412: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	308, // 413: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	309, // 414: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	310, // 415: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	311, // 416: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	312, // 417: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	313, // 418: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	314, // 419: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	315, // 420: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	316, // 421: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	317, // 422: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	318, // 423: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	319, // 424: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	320, // 425: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
+	321, // 426: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
+	322, // 427: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
+	323, // 428: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
+	324, // 429: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
+	325, // 430: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	326, // 431: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	327, // 432: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	328, // 433: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	329, // 434: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	93,  // 435: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	88,  // 436: redoubt.admin.v1.AdminService.StartVMFailback:output_type -> redoubt.admin.v1.StartVMFailbackResponse
+	92,  // 437: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
+	330, // 438: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	95,  // 439: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	331, // 440: redoubt.admin.v1.AdminService.PreviewCall:output_type -> redoubt.admin.v1.PreviewCallResponse
+	332, // 441: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	333, // 442: redoubt.admin.v1.AdminService.DismissChecklistItem:output_type -> redoubt.admin.v1.DismissChecklistItemResponse
+	98,  // 443: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	334, // 444: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	335, // 445: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	336, // 446: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	337, // 447: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	338, // 448: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	339, // 449: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	340, // 450: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	341, // 451: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	342, // 452: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	343, // 453: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	344, // 454: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	345, // 455: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	346, // 456: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
+	347, // 457: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	348, // 458: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	349, // 459: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	350, // 460: redoubt.admin.v1.AdminService.ShareDisk:output_type -> redoubt.admin.v1.ShareDiskResponse
+	351, // 461: redoubt.admin.v1.AdminService.UnshareDisk:output_type -> redoubt.admin.v1.UnshareDiskResponse
+	352, // 462: redoubt.admin.v1.AdminService.CheckSharing:output_type -> redoubt.admin.v1.CheckSharingResponse
+	353, // 463: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	354, // 464: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
+	355, // 465: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	356, // 466: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	356, // 467: redoubt.admin.v1.AdminService.ReleaseMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	357, // 468: redoubt.admin.v1.AdminService.ListHostDisks:output_type -> redoubt.admin.v1.ListHostDisksResponse
+	358, // 469: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	359, // 470: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	360, // 471: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	361, // 472: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	362, // 473: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	363, // 474: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	364, // 475: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	365, // 476: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	366, // 477: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	366, // 478: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	366, // 479: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	366, // 480: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	366, // 481: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	367, // 482: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	368, // 483: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
+	369, // 484: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
+	370, // 485: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
+	371, // 486: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
+	372, // 487: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	373, // 488: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	100, // 489: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	102, // 490: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	104, // 491: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	106, // 492: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	374, // 493: redoubt.admin.v1.AdminService.GetSiteSettings:output_type -> redoubt.admin.v1.GetSiteSettingsResponse
+	375, // 494: redoubt.admin.v1.AdminService.CheckSetting:output_type -> redoubt.admin.v1.CheckSettingResponse
+	376, // 495: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	377, // 496: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	378, // 497: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	379, // 498: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	380, // 499: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	381, // 500: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	382, // 501: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	383, // 502: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	384, // 503: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	385, // 504: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	386, // 505: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	387, // 506: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	388, // 507: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	389, // 508: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	390, // 509: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	391, // 510: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	392, // 511: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	393, // 512: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	394, // 513: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	395, // 514: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	396, // 515: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	397, // 516: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	354, // [354:517] is the sub-list for method output_type
+	191, // [191:354] is the sub-list for method input_type
+	191, // [191:191] is the sub-list for extension type_name
+	191, // [191:191] is the sub-list for extension extendee
+	0,   // [0:191] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_admin_proto_init() }
@@ -11458,6 +11562,7 @@ func file_admin_v1_admin_proto_init() {
 	if File_admin_v1_admin_proto != nil {
 		return
 	}
+	file_admin_v1_consent_proto_init()
 	file_admin_v1_requests_proto_init()
 	file_admin_v1_disks_proto_init()
 	file_admin_v1_groups_proto_init()
@@ -11502,26 +11607,26 @@ func file_admin_v1_admin_proto_init() {
 		(*PointSpec_LatestCrash)(nil),
 	}
 	file_admin_v1_admin_proto_msgTypes[11].OneofWrappers = []any{}
-	file_admin_v1_admin_proto_msgTypes[14].OneofWrappers = []any{}
-	file_admin_v1_admin_proto_msgTypes[18].OneofWrappers = []any{}
+	file_admin_v1_admin_proto_msgTypes[15].OneofWrappers = []any{}
 	file_admin_v1_admin_proto_msgTypes[19].OneofWrappers = []any{}
-	file_admin_v1_admin_proto_msgTypes[24].OneofWrappers = []any{}
+	file_admin_v1_admin_proto_msgTypes[20].OneofWrappers = []any{}
 	file_admin_v1_admin_proto_msgTypes[25].OneofWrappers = []any{}
-	file_admin_v1_admin_proto_msgTypes[29].OneofWrappers = []any{}
-	file_admin_v1_admin_proto_msgTypes[32].OneofWrappers = []any{}
-	file_admin_v1_admin_proto_msgTypes[64].OneofWrappers = []any{
+	file_admin_v1_admin_proto_msgTypes[26].OneofWrappers = []any{}
+	file_admin_v1_admin_proto_msgTypes[30].OneofWrappers = []any{}
+	file_admin_v1_admin_proto_msgTypes[33].OneofWrappers = []any{}
+	file_admin_v1_admin_proto_msgTypes[65].OneofWrappers = []any{
 		(*ReadPointResponse_Header)(nil),
 		(*ReadPointResponse_Data)(nil),
 		(*ReadPointResponse_End)(nil),
 	}
-	file_admin_v1_admin_proto_msgTypes[108].OneofWrappers = []any{}
+	file_admin_v1_admin_proto_msgTypes[109].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_admin_proto_rawDesc), len(file_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   114,
+			NumMessages:   115,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -36,6 +36,7 @@ type app struct {
 	differs                  bool                                                     // "files diff" has found a difference
 	lateNotes                []string                                                 // see echo
 	ifNeeded                 bool
+	consent                  consent
 	effect                   *effect.Record // of a command that changes settings, otherwise nil
 }
 
@@ -45,9 +46,6 @@ func (a *app) runE(fn func(c *cobra.Command, args []string) error) func(*cobra.C
 	return func(c *cobra.Command, args []string) error {
 		if err := nothingEmpty(c, args); err != nil {
 			return err
-		}
-		if a.started { // addConfirmations wraps a command a second time
-			return fn(c, args)
 		}
 		a.started, a.command, a.timeoutGiven = true, c.CommandPath(), c.Flags().Changed("timeout")
 		if err := a.resolveTimes(c, args); err != nil {
@@ -113,8 +111,16 @@ func (a *app) connect() (*admin.Client, error) {
 }
 
 // ask makes one call and returns its answer, and says what that warns of; long
-// calls show that they are under way.
-func ask[Req, Resp any](ctx context.Context, a *app, call func(*admin.Client, context.Context, Req) (Resp, error), req Req) (Resp, error) {
+// calls show that they are under way. On a terminal, it first asks about the call's consequences.
+func ask[Req, Resp any](ctx context.Context, a *app, call func(*admin.Client, context.Context, Req) (Resp, error), req Req) (r Resp, _ error) {
+	err := a.withConsent(ctx, any(req).(proto.Message), func(ctx context.Context) (err error) {
+		r, err = askOnce(ctx, a, call, req)
+		return err
+	})
+	return r, err
+}
+
+func askOnce[Req, Resp any](ctx context.Context, a *app, call func(*admin.Client, context.Context, Req) (Resp, error), req Req) (Resp, error) {
 	var none Resp
 	c, err := a.dial()
 	if err != nil {

@@ -105,9 +105,7 @@ func (b *settingsRestore) run(c *cobra.Command, _ []string) error {
 	}
 	if !b.yes && b.interactive() {
 		preview.print(b.err)
-		if err := b.confirm(c, nil, func(*app, *cobra.Command, []string) ([]string, error) {
-			return []string{"These settings replace those of the same name, and locks become firm after their grace period."}, nil
-		}); err != nil {
+		if err := b.confirm(c.Context(), notices("these settings replace those of the same name, and locks become firm after their grace period")); err != nil {
 			return err
 		}
 	}

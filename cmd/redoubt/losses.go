@@ -19,7 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
-// This file has the lossFunc of each destructive command.
+type lossFunc func(a *app, c *cobra.Command, args []string) ([]string, error)
 
 // unreadableBranches is a consequence of deleting a group's points: a branch holds only the writes
 // after one of them.

@@ -19,15 +19,15 @@ import (
 const opRollback = "roll back group"
 
 func rollbackCommand(a *app) *cobra.Command {
-	var dryRun, yes bool
+	var dryRun bool
 	var c *cobra.Command
 	c = pointCommand(a, "rollback GROUP", "return the protected host's disks to a recovery point, in place",
 		`Run it on a secondary node, after shutting down the VM or detaching the disks. It fails over to the point without
 starting a VM, sends the host the blocks that differ, verifies its disks, and fails back. The group may already be
 failed over. The replaced data is kept as a branch, and a VM stays off.
 
-If the command is interrupted, run it again with the position that it printed. Blocks that the host has received
-are not sent again.`,
+Ctrl-C does not stop a rollback that has begun. If a step fails, the group's health says so: run the command again
+with the position that it printed. Blocks that the host has received are not sent again.`,
 		func(ctx context.Context, group string, at *adminv1.PointSpec) error {
 			if !c.Flags().Changed("at") {
 				return usage(c, "run redoubt points "+group+" to see the recovery points, or redoubt check bisect to find the last good one", "--at is required")
@@ -42,16 +42,11 @@ are not sent again.`,
 			if err := r.check(ctx); err != nil {
 				return err
 			}
-			if !yes && a.interactive() { // It asks only now, so that it names the point that is used.
-				if err := a.confirm(c, nil, r.loss); err != nil {
-					return err
-				}
-			}
-			return r.run(ctx)
+			request := &adminv1.RollbackRequest{Group: group, Point: r.point.Point, StepTimeout: durationpb.New(a.timeout)}
+			return a.withConsent(ctx, request, func(ctx context.Context) error { return r.run(ctx, request) })
 		})
 	c.Flag("at").DefValue = ""
 	dryRunChecksFlag(c, &dryRun)
-	c.Flags().BoolVar(&yes, "yes", false, yesUsage)
 	return c
 }
 
@@ -87,10 +82,6 @@ func (r *rollback) checks() *adminv1.CheckFailoverRequest {
 	return &adminv1.CheckFailoverRequest{Group: r.group.Id, Kind: "rollback", Point: r.at}
 }
 
-func (r *rollback) loss(*app, *cobra.Command, []string) ([]string, error) {
-	return []string{fmt.Sprintf("This overwrites the disks of %s on %s with recovery point %s from %s.", r.group.Id, r.group.Source, r.point.Point, dated(r.point.Time))}, nil
-}
-
 // check prints the warnings of the checks before anything is changed. The node repeats the checks.
 func (r *rollback) check(ctx context.Context) error {
 	checked, err := ask(ctx, r.app, (*admin.Client).CheckFailover, r.checks())
@@ -101,13 +92,13 @@ func (r *rollback) check(ctx context.Context) error {
 	return err
 }
 
-func (r *rollback) run(ctx context.Context) error {
+func (r *rollback) run(ctx context.Context, request *adminv1.RollbackRequest) error {
 	a, id := r.app, r.group.Id
 	if !a.json {
 		fmt.Fprintf(a.err, "opening recovery point %s, and sending the blocks that differ to %s\n", r.point.Point, r.group.Source)
 	}
 	ctx, w := a.waitFor(ctx, "the rollback of "+id+" to "+r.point.Point, id)
-	out, err := query(ctx, a, 0, (*admin.Client).Rollback, &adminv1.RollbackRequest{Group: id, Point: r.point.Point, StepTimeout: durationpb.New(a.timeout)})
+	out, err := query(ctx, a, 0, (*admin.Client).Rollback, request)
 	if w.end(); err != nil && (ctx.Err() != nil || errors.Is(err, redoubt.ErrUnavailable)) { // The node may not have been able to say this.
 		return &redoubt.Error{Op: "finish the rollback of", Object: id, Err: err, Hint: fmt.Sprintf("check redoubt status %s; to finish the rollback, run redoubt rollback %[1]s --at %s", id, r.point.Point)}
 	} else if err != nil {

@@ -126,7 +126,7 @@ func (s *siteApply) run(c *cobra.Command, args []string) error {
 	var failure error
 	if !s.dryRun {
 		if !s.yes && s.interactive() {
-			if err := s.confirm(c, nil, func(*app, *cobra.Command, []string) ([]string, error) { return s.losses(steps), nil }); err != nil {
+			if err := s.confirm(c.Context(), notices(s.losses(steps)...)); err != nil {
 				return err
 			}
 		}

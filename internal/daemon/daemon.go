@@ -340,7 +340,7 @@ func serveAdmin(n *node, svc *service.Service, may admin.AuthoriseFunc) (stop fu
 	if err != nil {
 		return nil, err
 	}
-	srv := admin.NewServer(admin.ServerOptions{Service: svc, Authorise: svc.AuditRefusals(may), Logger: n.log, Interceptors: []connect.Interceptor{svc.Auditor(), svc.Router(), svc.Repeats(), svc.Gate()}})
+	srv := admin.NewServer(admin.ServerOptions{Service: svc, Authorise: svc.AuditRefusals(may), Logger: n.log, Interceptors: []connect.Interceptor{svc.Auditor(), svc.Router(), svc.Repeats(), svc.Consent(), svc.Gate()}})
 	stopConsole := serveConsole(n, svc, srv)
 	go n.report("admin", func() error { return srv.Serve(local) })
 	remote := n.mux.Listener(netmux.ProtoAdmin)

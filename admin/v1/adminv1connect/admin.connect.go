@@ -274,6 +274,9 @@ const (
 	// AdminServiceCheckFailoverProcedure is the fully-qualified name of the AdminService's
 	// CheckFailover RPC.
 	AdminServiceCheckFailoverProcedure = "/redoubt.admin.v1.AdminService/CheckFailover"
+	// AdminServicePreviewCallProcedure is the fully-qualified name of the AdminService's PreviewCall
+	// RPC.
+	AdminServicePreviewCallProcedure = "/redoubt.admin.v1.AdminService/PreviewCall"
 	// AdminServiceDiagnoseProcedure is the fully-qualified name of the AdminService's Diagnose RPC.
 	AdminServiceDiagnoseProcedure = "/redoubt.admin.v1.AdminService/Diagnose"
 	// AdminServiceDismissChecklistItemProcedure is the fully-qualified name of the AdminService's
@@ -645,13 +648,17 @@ type AdminServiceClient interface {
 	// commit (target). It returns at once, and Group.vm_failback shows the progress. CancelJob cancels it.
 	StartVMFailback(context.Context, *v1.StartVMFailbackRequest) (*v1.StartVMFailbackResponse, error)
 	// Rollback returns the host's disks to a recovery point: it fails over, replicates back and fails
-	// back (target). It stops between two steps when the caller does; calling it again finishes it.
+	// back (target). Once begun, it continues without its caller. If a step fails, Group.rollback stays
+	// set, and calling it again with the same point finishes it.
 	Rollback(context.Context, *v1.RollbackRequest) (*v1.RollbackResponse, error)
 	// PlannedFailover begins to move the writer to the secondary without loss (target).
 	PlannedFailover(context.Context, *v1.PlannedFailoverRequest) (*v1.PlannedFailoverResponse, error)
 	// CheckFailover runs the checks that precede a failover or a failback, and starts nothing
 	// (target). A check that fails is part of the answer, not an error. It also answers without a quorum.
 	CheckFailover(context.Context, *v1.CheckFailoverRequest) (*v1.CheckFailoverResponse, error)
+	// PreviewCall returns what a call would destroy, without making it (all roles). The caller needs
+	// the right to make that call. See consent.proto.
+	PreviewCall(context.Context, *v1.PreviewCallRequest) (*v1.PreviewCallResponse, error)
 	// Diagnose runs the checks of "redoubt doctor" (all roles; a target can ask the whole site).
 	Diagnose(context.Context, *v1.DiagnoseRequest) (*v1.DiagnoseResponse, error)
 	// DismissChecklistItem hides an item of the site's checklist, or shows it again (target).
@@ -1371,6 +1378,13 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
+		previewCall: connect.NewClient[v1.PreviewCallRequest, v1.PreviewCallResponse](
+			httpClient,
+			baseURL+AdminServicePreviewCallProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("PreviewCall")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
 		diagnose: connect.NewClient[v1.DiagnoseRequest, v1.DiagnoseResponse](
 			httpClient,
 			baseURL+AdminServiceDiagnoseProcedure,
@@ -1943,6 +1957,7 @@ type adminServiceClient struct {
 	rollback             *connect.Client[v1.RollbackRequest, v1.RollbackResponse]
 	plannedFailover      *connect.Client[v1.PlannedFailoverRequest, v1.PlannedFailoverResponse]
 	checkFailover        *connect.Client[v1.CheckFailoverRequest, v1.CheckFailoverResponse]
+	previewCall          *connect.Client[v1.PreviewCallRequest, v1.PreviewCallResponse]
 	diagnose             *connect.Client[v1.DiagnoseRequest, v1.DiagnoseResponse]
 	dismissChecklistItem *connect.Client[v1.DismissChecklistItemRequest, v1.DismissChecklistItemResponse]
 	checkReachability    *connect.Client[v1.CheckReachabilityRequest, v1.CheckReachabilityResponse]
@@ -2765,6 +2780,15 @@ func (c *adminServiceClient) PlannedFailover(ctx context.Context, req *v1.Planne
 // CheckFailover calls redoubt.admin.v1.AdminService.CheckFailover.
 func (c *adminServiceClient) CheckFailover(ctx context.Context, req *v1.CheckFailoverRequest) (*v1.CheckFailoverResponse, error) {
 	response, err := c.checkFailover.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// PreviewCall calls redoubt.admin.v1.AdminService.PreviewCall.
+func (c *adminServiceClient) PreviewCall(ctx context.Context, req *v1.PreviewCallRequest) (*v1.PreviewCallResponse, error) {
+	response, err := c.previewCall.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -3623,13 +3647,17 @@ type AdminServiceHandler interface {
 	// commit (target). It returns at once, and Group.vm_failback shows the progress. CancelJob cancels it.
 	StartVMFailback(context.Context, *v1.StartVMFailbackRequest) (*v1.StartVMFailbackResponse, error)
 	// Rollback returns the host's disks to a recovery point: it fails over, replicates back and fails
-	// back (target). It stops between two steps when the caller does; calling it again finishes it.
+	// back (target). Once begun, it continues without its caller. If a step fails, Group.rollback stays
+	// set, and calling it again with the same point finishes it.
 	Rollback(context.Context, *v1.RollbackRequest) (*v1.RollbackResponse, error)
 	// PlannedFailover begins to move the writer to the secondary without loss (target).
 	PlannedFailover(context.Context, *v1.PlannedFailoverRequest) (*v1.PlannedFailoverResponse, error)
 	// CheckFailover runs the checks that precede a failover or a failback, and starts nothing
 	// (target). A check that fails is part of the answer, not an error. It also answers without a quorum.
 	CheckFailover(context.Context, *v1.CheckFailoverRequest) (*v1.CheckFailoverResponse, error)
+	// PreviewCall returns what a call would destroy, without making it (all roles). The caller needs
+	// the right to make that call. See consent.proto.
+	PreviewCall(context.Context, *v1.PreviewCallRequest) (*v1.PreviewCallResponse, error)
 	// Diagnose runs the checks of "redoubt doctor" (all roles; a target can ask the whole site).
 	Diagnose(context.Context, *v1.DiagnoseRequest) (*v1.DiagnoseResponse, error)
 	// DismissChecklistItem hides an item of the site's checklist, or shows it again (target).
@@ -4345,6 +4373,13 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServicePreviewCallHandler := connect.NewUnaryHandlerSimple(
+		AdminServicePreviewCallProcedure,
+		svc.PreviewCall,
+		connect.WithSchema(adminServiceMethods.ByName("PreviewCall")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
 	adminServiceDiagnoseHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceDiagnoseProcedure,
 		svc.Diagnose,
@@ -5000,6 +5035,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServicePlannedFailoverHandler.ServeHTTP(w, r)
 		case AdminServiceCheckFailoverProcedure:
 			adminServiceCheckFailoverHandler.ServeHTTP(w, r)
+		case AdminServicePreviewCallProcedure:
+			adminServicePreviewCallHandler.ServeHTTP(w, r)
 		case AdminServiceDiagnoseProcedure:
 			adminServiceDiagnoseHandler.ServeHTTP(w, r)
 		case AdminServiceDismissChecklistItemProcedure:
@@ -5503,6 +5540,10 @@ func (UnimplementedAdminServiceHandler) PlannedFailover(context.Context, *v1.Pla
 
 func (UnimplementedAdminServiceHandler) CheckFailover(context.Context, *v1.CheckFailoverRequest) (*v1.CheckFailoverResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.CheckFailover is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) PreviewCall(context.Context, *v1.PreviewCallRequest) (*v1.PreviewCallResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.PreviewCall is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) Diagnose(context.Context, *v1.DiagnoseRequest) (*v1.DiagnoseResponse, error) {

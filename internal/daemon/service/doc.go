@@ -3,7 +3,8 @@
 //
 // A request passes the router first (route.go). By the table in package calls it lets a handler
 // of this node answer, passes the request on to the node that has to (peers.go), or refuses
-// it with a hint. So handlers need not ask which role they run at.
+// it with a hint. So handlers need not ask which role they run at. Then the call is refused
+// unless it accepts what it would destroy (consequences.go).
 //
 // Handlers belong to the parts of Service, each of them about one thing: status and health,
 // groups, bookmarks, points, retention, tests, failovers, branches, comparisons,

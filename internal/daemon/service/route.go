@@ -28,6 +28,8 @@ type router struct {
 	relay   bool
 	peers   *peers
 	started time.Time
+
+	requireConsent func(ctx context.Context, method string, request any) error
 }
 
 var _ connect.Interceptor = (*router)(nil)
@@ -209,6 +211,9 @@ func ask[Q, A any](ctx context.Context, r *router, method string, request *Q, he
 	}
 	if out != nil {
 		return out.Any().(*A), nil
+	}
+	if err := r.requireConsent(ctx, method, request); err != nil {
+		return nil, err
 	}
 	return here(ctx, request)
 }

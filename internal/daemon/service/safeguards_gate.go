@@ -243,7 +243,7 @@ func (x executor) Undo(ctx context.Context, r *requests.Request) {
 }
 
 func (x executor) Execute(ctx context.Context, r *requests.Request) error {
-	ctx = admin.OnBehalfOf(ctx, r.By)
+	ctx = admin.Accepting(admin.OnBehalfOf(ctx, r.By), admin.AcceptAll) // The call passed Consent before it was stored.
 	if execute := safeguards[r.Method].execute; execute != nil {
 		return execute(x.s, ctx, r)
 	}

@@ -205,6 +205,7 @@ func New(n Node, src Source, t *Target) *Service {
 		configuration: &configuration{n},
 		reachability:  &h.reach,
 	}
+	r.requireConsent = s.requireConsent
 	s.heldRequests = here.held
 	s.files.host, s.files.branchTests = n, ts
 	st.requests = s.heldRequests

@@ -1,8 +1,9 @@
 // Package calls has one row for each call of the admin RPC: which daemon answers it, who may make
-// it, whether it needs a quorum, and whether it must wait for a delay or a second person.
+// it, whether it needs a quorum, whether it must wait for a delay or a second person, and whether
+// it can destroy data.
 //
 // The table only states the rules. Package admin enforces the rights, internal/daemon/service the
-// route, the quorum and the safeguard, and the console and the simulator read a column each. A
+// route, the quorum, the safeguard and the loss, and the console and the simulator read a column each. A
 // handler may refuse more, depending on what the request contains.
 package calls
 
@@ -11,7 +12,9 @@ import (
 	"maps"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
@@ -28,6 +31,7 @@ type Call struct {
 	IssuesCredential bool // the console refuses the call, because its result would outlive the session
 	Quorum           Quorum
 
+	Loss      Loss
 	Safeguard Safeguard
 	// Summary is set if every request of the call needs approval, and describes it to the
 	// approvers. A %s stands for the request's subject.
@@ -89,6 +93,19 @@ const (
 	QuorumUnused
 )
 
+// A Loss says what a call with side effects can do to data and to the clients of disks.
+type Loss int
+
+const (
+	// DestroysNothing calls neither delete nor replace data, and cut off no client.
+	DestroysNothing Loss = iota + 1
+	// KeepsReplaced calls replace data, which stays as a recovery point or a branch.
+	KeepsReplaced
+	// Assessed calls have a rule in internal/daemon/service, which works out what a request would
+	// destroy. The request must accept that.
+	Assessed
+)
+
 // A Safeguard says why a call with side effects may have to wait, or why it never does.
 type Safeguard int
 
@@ -114,8 +131,12 @@ func (s Safeguard) MayWait() bool { return s == Delayed || s == NeedsApproval }
 // byProcedure has the rows by their full names, such as /redoubt.admin.v1.AdminService/GetStatus.
 var byProcedure = map[string]Call{}
 
+func schema() protoreflect.ServiceDescriptor {
+	return adminv1.File_admin_v1_admin_proto.Services().ByName("AdminService")
+}
+
 func init() {
-	service := adminv1.File_admin_v1_admin_proto.Services().ByName("AdminService")
+	service := schema()
 	for name, c := range table {
 		options, _ := service.Methods().ByName(protoreflect.Name(name)).Options().(*descriptorpb.MethodOptions)
 		c.ReadOnly = options.GetIdempotencyLevel() == descriptorpb.MethodOptions_NO_SIDE_EFFECTS
@@ -129,6 +150,31 @@ func All() iter.Seq2[string, Call] { return maps.All(table) }
 
 // Named returns the row of a method, or the zero Call if there is no such method.
 func Named(method string) Call { return table[method] }
+
+// NewRequest returns an empty request of a method.
+func NewRequest(method string) (_ proto.Message, ok bool) {
+	m := schema().Methods().ByName(protoreflect.Name(method))
+	if m == nil {
+		return nil, false
+	}
+	typ, err := protoregistry.GlobalTypes.FindMessageByName(m.Input().FullName())
+	if err != nil {
+		return nil, false
+	}
+	return typ.New().Interface(), true
+}
+
+// MethodOf returns the first method that takes such a request. No other method takes the request of
+// an assessed one.
+func MethodOf(request proto.Message) string {
+	methods := schema().Methods()
+	for i := range methods.Len() {
+		if m := methods.Get(i); m.Input() == request.ProtoReflect().Descriptor() {
+			return string(m.Name())
+		}
+	}
+	return ""
+}
 
 // AtPath returns the row of a procedure, which is the path of its URL.
 func AtPath(procedure string) (_ Call, ok bool) {

@@ -9,14 +9,13 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/reflect/protoregistry"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
 )
 
-func schema() (methods []protoreflect.MethodDescriptor) {
-	all := adminv1.File_admin_v1_admin_proto.Services().ByName("AdminService").Methods()
+func allMethods() (methods []protoreflect.MethodDescriptor) {
+	all := schema().Methods()
 	for i := range all.Len() {
 		methods = append(methods, all.Get(i))
 	}
@@ -25,7 +24,7 @@ func schema() (methods []protoreflect.MethodDescriptor) {
 
 // A row without a method makes init panic, so this checks only the other direction.
 func TestEveryMethodHasACompleteRow(t *testing.T) {
-	for _, m := range schema() {
+	for _, m := range allMethods() {
 		name := string(m.Name())
 		c, ok := AtPath("/" + adminv1connect.AdminServiceName + "/" + name)
 		stream := m.IsStreamingServer() || m.IsStreamingClient()
@@ -42,6 +41,25 @@ func TestEveryMethodHasACompleteRow(t *testing.T) {
 			if found {
 				t.Errorf("%s %s", name, problem)
 			}
+		}
+	}
+}
+
+func TestEveryChangingMethodDeclaresItsLoss(t *testing.T) {
+	takers := map[protoreflect.FullName]int{}
+	for _, m := range allMethods() {
+		takers[m.Input().FullName()]++
+	}
+	for _, m := range allMethods() {
+		switch c := Named(string(m.Name())); {
+		case !c.ReadOnly && c.Loss == 0:
+			t.Errorf("%s has no Loss: say whether it can destroy data or cut off clients", m.Name())
+		case c.ReadOnly && c.Loss != 0:
+			t.Errorf("%s is read-only, and needs no Loss", m.Name())
+		case c.Loss == Assessed && m.IsStreamingServer():
+			t.Errorf("%s is a stream, whose consequences are not checked", m.Name())
+		case c.Loss == Assessed && takers[m.Input().FullName()] > 1:
+			t.Errorf("%s shares its request with another method, so MethodOf cannot find it", m.Name())
 		}
 	}
 }
@@ -107,12 +125,9 @@ func (r *recorder) Do(req *http.Request) (*http.Response, error) {
 }
 
 func TestCallsAreForwardedAsThemselves(t *testing.T) {
-	for _, m := range schema() {
-		typ, err := protoregistry.GlobalTypes.FindMessageByName(m.Input().FullName())
-		if err != nil {
-			t.Fatal(err)
-		}
-		request, seen := typ.New().Interface(), &recorder{}
+	for _, m := range allMethods() {
+		request, _ := NewRequest(string(m.Name()))
+		seen := &recorder{}
 		if f := Named(string(m.Name())).For(request).Forward; f.To != 0 {
 			_, err := f.Send(context.Background(), adminv1connect.NewAdminServiceClient(seen, "http://localhost"), request)
 			if err == nil || seen.method != string(m.Name()) {
