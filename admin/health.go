@@ -71,6 +71,9 @@ func Health(g *adminv1.Group, b Beside) *adminv1.Health {
 		h.add(health.Machine.New(m.Problem).WithHint(m.Hint).CriticalIf(m.Critical))
 	}
 	h.vmFailback()
+	if r := g.GetRollback(); r != nil {
+		h.add(health.RollbackUnfinished.For(h.id(), r.Point))
+	}
 	h.capture()
 	h.stream()
 	h.journal()

@@ -54,6 +54,7 @@ func TestHealth(t *testing.T) {
 		"differs while resyncing":      {func(g *adminv1.Group) { g.Verify, g.State = differing(3), "Resyncing" }, "Warning copying"},
 		"not protected":                {func(g *adminv1.Group) { g.State, g.Link, g.Journal = "Unprotected", nil, nil }, "Warning unprotected"},
 		"to be committed":              {func(g *adminv1.Group) { g.State = "FailoverCommitPending" }, "Warning commit-pending"},
+		"rolling back":                 {func(g *adminv1.Group) { g.Rollback = &adminv1.UnfinishedRollback{Point: "1:5"} }, "Warning rollback-unfinished"},
 		"failed over":                  {func(g *adminv1.Group) { g.State = "FailedOver" }, "Warning failed-over"},
 		"old primary away":             {func(g *adminv1.Group) { g.State, g.Reverse = "ReverseReplicating", &adminv1.Reverse{} }, "Warning reverse-silent"},
 		"follows":                      {func(g *adminv1.Group) { g.State, g.LagSeconds = "Replica", nil }, "Normal"},

@@ -132,7 +132,7 @@ var scenarios = []*group{
 		tests: map[string]string{"systest": `TestChecksBeforeFailoverAndFailback TestCleanupReachesOtherNodes TestExportSurvivesKill TestFailoverDuringCatchUp
 			TestHydrationSurvivesKill TestJobsSurviveKills TestLowLimitAndFence TestLowLimitAndPlannedFailover
 			TestMovesFlushMountedFileSystems TestNamesOfTestFailoversAreUsedOnce TestOrdersWithoutAQuorum
-			TestPlannedFailoverCalledOff TestReopenedTestFailoverIsPinned TestUnplannedFailoverOfASourceThatAnswers
+			TestPlannedFailoverCalledOff TestReopenedTestFailoverIsPinned TestRollbackOutlivesItsCaller TestUnplannedFailoverOfASourceThatAnswers
 			TestUnplannedFailovers`},
 		code: []string{
 			"target/export/", "target/lease.go", "target/readable.go", "cluster/catalog/", "cluster/operation/", "source/authority.go",

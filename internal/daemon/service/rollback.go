@@ -4,8 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
@@ -22,14 +26,94 @@ const (
 	rollbackAsker = "rollback, started by "
 )
 
-// rollback is a failover, reverse replication and a failback. It keeps no state, and ends with its
-// call. A second attempt promotes the point again, so the result does not depend on what happened
-// in between.
+// rollback is a failover, reverse replication and a failback. Once its checks have passed, it runs
+// without its caller. It stores nothing but its jobs, from which unfinishedRollback tells that a step
+// has failed or its node has stopped. A second attempt promotes the point again, so the result does
+// not depend on what happened in between.
 type rollback struct {
 	*Service
 	id      string
 	at      *adminv1.PointSpec // a position
 	timeout time.Duration      // of each step; 0 means none
+
+	stop context.CancelFunc
+	done chan struct{} // closed when out and err are final
+	out  *adminv1.RollbackResponse
+	err  error
+}
+
+// rollbacks are those that run on this node, at most one for each group.
+type rollbacks struct {
+	mu      sync.Mutex
+	running map[string]*rollback
+	all     sync.WaitGroup
+}
+
+// find returns the rollback of a group that runs here, or nil.
+func (rs *rollbacks) find(group string) *rollback {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	return rs.running[group]
+}
+
+// start runs r in the background until ctx is done, after it has stopped the group's earlier rollback.
+func (rs *rollbacks) start(ctx context.Context, r *rollback) {
+	ctx, r.stop = context.WithCancel(ctx)
+	r.done = make(chan struct{})
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	earlier := rs.running[r.id]
+	rs.running[r.id] = r
+	rs.all.Go(func() {
+		defer close(r.done)
+		defer r.stop()
+		if earlier != nil {
+			earlier.stop()
+			<-earlier.done
+		}
+		if r.err = withQuorum(ctx, r.router.target.Node, opRollback, r.id, r.run); r.err != nil {
+			r.status.node.Logger.Warn("a rollback has stopped before it finished", "group", r.id, "point", r.out.Point, "err", r.err)
+		}
+		rs.mu.Lock()
+		defer rs.mu.Unlock()
+		if rs.running[r.id] == r {
+			delete(rs.running, r.id)
+		}
+	})
+}
+
+// await returns the result of a rollback that has started.
+func (r *rollback) await(ctx context.Context) (*adminv1.RollbackResponse, error) {
+	select {
+	case <-ctx.Done():
+		return nil, &redoubt.Error{Op: "wait for the rollback of", Object: r.id, Err: ctx.Err(), Hint: "the rollback continues; redoubt status " + r.id + " shows whether it has finished"}
+	case <-r.done:
+	}
+	if r.err != nil {
+		advice := fmt.Sprintf("%s; to finish the rollback, run redoubt rollback %s --at %s", redoubt.Hint(r.err), r.id, r.out.Point)
+		return nil, &redoubt.Error{Op: opRollback, Object: r.id, Err: r.err, Hint: strings.TrimPrefix(advice, "; ")}
+	}
+	return proto.CloneOf(r.out), nil // Several callers may wait.
+}
+
+// unfinishedRollback returns the rollback that has moved a group's production to the secondary site,
+// and has not brought it back.
+func unfinishedRollback(c *catalog.Catalog, g catalog.Group) *adminv1.UnfinishedRollback {
+	if !states.Writer(g.Writer).IsNode() {
+		return nil
+	}
+	for _, j := range slices.Backward(c.Jobs(g.ID)) {
+		opensPoint := j.Kind == catalog.JobPlanned || j.Kind == catalog.JobUnplanned || j.Kind == catalog.JobChange
+		if !opensPoint || !j.Promoted() {
+			continue
+		}
+		person, isRollback := strings.CutPrefix(j.By, rollbackAsker)
+		if !isRollback {
+			break
+		}
+		return &adminv1.UnfinishedRollback{Point: g.Promoted.String(), By: person, Began: admin.FromNanos(j.Began)}
+	}
+	return nil
 }
 
 // Rollback returns the host's disks to a recovery point.
@@ -45,10 +129,13 @@ func (s *Service) Rollback(ctx context.Context, request *adminv1.RollbackRequest
 	if r.at, err = admin.ParsePoint(point.Point); err != nil {
 		return nil, err
 	}
-	out := &adminv1.RollbackResponse{Point: point.Point, Time: point.Time}
+	if running := s.rollbacks.find(r.id); running != nil && proto.Equal(running.at, r.at) {
+		return running.await(ctx)
+	}
+	r.out = &adminv1.RollbackResponse{Point: point.Point, Time: point.Time}
 	checked, err := rollbackStep(ctx, r, "CheckFailover", &adminv1.CheckFailoverRequest{Group: r.id, Kind: rollbackKind, Point: r.at}, r.CheckFailover)
 	if err == nil {
-		out.Warnings, err = admin.RollbackWarnings(r.id, checked)
+		r.out.Warnings, err = admin.RollbackWarnings(r.id, checked)
 	}
 	if err != nil {
 		return nil, err
@@ -57,12 +144,10 @@ func (s *Service) Rollback(ctx context.Context, request *adminv1.RollbackRequest
 	if p, _ := admin.PeerFrom(ctx); p.Local { // The jobs may run on another node.
 		who += " at " + s.status.node.Name
 	}
-	if err := r.run(admin.OnBehalfOf(ctx, rollbackAsker+who), out); err != nil {
-		advice := fmt.Sprintf("%s; to finish the rollback, run redoubt rollback %s --at %s", redoubt.Hint(err), r.id, point.Point)
-		return nil, &redoubt.Error{Op: opRollback, Object: r.id, Err: err, Hint: strings.TrimPrefix(advice, "; ")}
-	}
-	out.Warnings = append(out.Warnings, out.Failback.Warnings...)
-	return out, nil
+	// The replaced writes become a branch. No step may cut off a client, whatever the caller has
+	// accepted, because the checks have found none.
+	s.rollbacks.start(admin.Accepting(admin.OnBehalfOf(s.watch.life, rollbackAsker+who), admin.KindWrites), r)
+	return r.await(ctx)
 }
 
 // rollbackStep makes one call, at the node that has to answer it.
@@ -75,7 +160,7 @@ func rollbackStep[Q, A any](ctx context.Context, r *rollback, method string, req
 	return ask(ctx, r.router, method, request, here)
 }
 
-func (r *rollback) run(ctx context.Context, out *adminv1.RollbackResponse) error {
+func (r *rollback) run(ctx context.Context) error {
 	p, err := r.promote(ctx)
 	if err == nil && !p.GetCommitted() {
 		_, err = rollbackStep(ctx, r, "CommitFailover", &adminv1.CommitFailoverRequest{Group: r.id}, r.CommitFailover)
@@ -84,11 +169,12 @@ func (r *rollback) run(ctx context.Context, out *adminv1.RollbackResponse) error
 		_, err = rollbackStep(ctx, r, "ReverseReplicate", &adminv1.ReverseReplicateRequest{Group: r.id}, r.ReverseReplicate)
 	}
 	if err == nil {
-		out.SentBytes, err = r.awaitHost(ctx, p.GetEpoch())
+		r.out.SentBytes, err = r.awaitHost(ctx, p.GetEpoch())
 	}
 	if err == nil {
-		out.Failback, err = rollbackStep(ctx, r, "Failback", &adminv1.FailbackRequest{Group: r.id, NoMachine: true}, r.Failback)
+		r.out.Failback, err = rollbackStep(ctx, r, "Failback", &adminv1.FailbackRequest{Group: r.id, NoMachine: true}, r.Failback)
 	}
+	r.out.Warnings = append(r.out.Warnings, r.out.Failback.GetWarnings()...)
 	return err
 }
 

@@ -96,6 +96,7 @@ func (s *secondary) group(g catalog.Group) *adminv1.Group {
 	s.noteDelays(out, &g)
 	if g.PromotedAt != 0 {
 		out.Promotion = promotion(s.target.Node.Catalog(), g)
+		out.Rollback = unfinishedRollback(s.target.Node.Catalog(), g)
 	}
 	if j, ok := s.target.Node.Catalog().Job(g.ID, 0); ok && (j.Running() || j.State == catalog.JobCancelling) {
 		out.Job = jobInfo(j)

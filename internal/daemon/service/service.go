@@ -145,7 +145,8 @@ type Service struct {
 	*plans
 	*scripts
 
-	router *router
+	router    *router
+	rollbacks rollbacks
 }
 
 var _ adminv1connect.AdminServiceHandler = (*Service)(nil)
@@ -199,6 +200,7 @@ func New(n Node, src Source, t *Target) *Service {
 		plans:       &plans{node: n, target: t, peers: p, scripts: sc},
 		scripts:     sc,
 		router:      r,
+		rollbacks:   rollbacks{running: map[string]*rollback{}},
 
 		siteKeys:      &siteKeys{both},
 		siteSettings:  newSiteSettings(t),
@@ -235,6 +237,8 @@ func (s *Service) DrivePlans(lease time.Duration) {
 
 // Close ends what runs in the background. No call may be under way, or follow.
 func (s *Service) Close() error {
+	s.watch.end()
+	s.rollbacks.all.Wait()
 	defer s.comparisons.roots.close()
 	defer s.files.appliances.Close()
 	if s.plans.driver == nil {

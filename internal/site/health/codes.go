@@ -125,6 +125,9 @@ var (
 		"the failback through vCenter is {activity}, and keeps trying after this error: {error}", "")
 	VMFailbackFailed = VMFailbackWaits.variant(Warning,
 		"the failback through vCenter did not complete: {error}", "")
+	RollbackUnfinished = define("rollback-unfinished", Warning, "docs/emergency/undo-mistake.md",
+		"the rollback to recovery point {point} has not finished, so the host's disks are still read-only",
+		"to wait for it, or to continue it if it has stopped, run `redoubt rollback {group} --at {point}`")
 	Fenced = define("fenced", Warning, "docs/emergency/failback.md",
 		"this host's disks are read-only, because the group has failed over: {cause}",
 		"to replicate back to this host, run `redoubt reverse {group}` at the secondary site")
