@@ -139,7 +139,7 @@ var importTable = []importRule{
 	{"internal/restore/receipt", with(libraries, "admin", "cluster/catalog", "ship", "source", "target", "timeline")},
 	{"internal/daemon", []string{"*"}},
 	{"internal/daemon/metrics", with(libraries, "admin")},
-	{"demo", []string{".", "internal/base/secret", "internal/install/newsite", "internal/base/loopback", "internal/base/uptime", "internal/testkit/oracle", "admin", "internal/site/health", "internal/site/states"}},
+	{"demo", []string{".", "internal/base/secret", "internal/install/newsite", "internal/base/loopback", "internal/base/uptime", "internal/testkit/oracle", "admin", "internal/site/calls", "internal/site/health", "internal/site/states"}},
 	{"bench", []string{".", "internal/testkit/oracle", "internal/base/uptime", "internal/base/vfs", "admin/v1", "demo/site", "systest/lan"}},
 	{"bench/failover", []string{"internal/testkit/oracle", "admin/v1", "demo/site", "internal/site/states"}},
 	{"bench/relay", []string{".", "internal/testkit/oracle", "admin/v1", "demo/site", "systest/lan", "internal/site/states"}},

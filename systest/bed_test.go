@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
 	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
@@ -85,7 +86,7 @@ func newBedWith(t *testing.T, o site.Options, mix oracle.Mix, disks ...redoubt.D
 // layBed makes the disks, the site and the model, and starts nothing.
 func layBed(t *testing.T, o site.Options, mix oracle.Mix, disks ...redoubt.Disk) *bed {
 	t.Helper()
-	b := &bed{T: t, ctx: t.Context(), seed: newSeed(t), disks: disks}
+	b := &bed{T: t, ctx: accepting(t), seed: newSeed(t), disks: disks}
 	t.Logf("seed %d (-judge.seed)", b.seed)
 	b.rng = rand.New(rand.NewPCG(b.seed, 0))
 	b.work = oracle.NewWorkload(b.seed, b.disks, mix)
@@ -378,3 +379,7 @@ func sized(big, small int) int {
 	}
 	return big
 }
+
+// accepting returns the context of an operator who means every loss, so that the tests of other
+// subjects can fail over under load. A test of a refusal uses t.Context() instead.
+func accepting(t *testing.T) context.Context { return admin.Accepting(t.Context(), admin.AcceptAll) }

@@ -15,7 +15,7 @@ import (
 // with two disks. The commands are functions of testdata/apparmor.sh.
 func TestCaptureUnderAppArmor(t *testing.T) {
 	virt.Require(t, "mmdebstrap")
-	b := &guestBed{bed: &bed{T: t, ctx: t.Context(), dir: t.TempDir()}}
+	b := &guestBed{bed: &bed{T: t, ctx: accepting(t), dir: t.TempDir()}}
 	root, err := boot.RootWith(b.ctx, "systemd-sysv,dbus,udev,apparmor,libvirt-daemon-system,qemu-system-x86,qemu-utils", "--dpkgopt=force-unsafe-io")
 	b.must(err)
 	// The guest's clock counts instructions, so that slow emulation does not make snapshots overdue.

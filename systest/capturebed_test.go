@@ -55,7 +55,7 @@ func newCaptureBed(t *testing.T, hosts int, o virt.Options) *captureBed {
 // newCaptureBedWith is newCaptureBed with the programs in bin.
 func newCaptureBedWith(t *testing.T, bin string, hosts int, o virt.Options) *captureBed {
 	t.Helper()
-	b := &captureBed{bed: &bed{T: t, ctx: t.Context()}, diskNames: capturedDisks}
+	b := &captureBed{bed: &bed{T: t, ctx: accepting(t)}, diskNames: capturedDisks}
 	b.node.Host = virt.NewHostWith(t, o)
 	o.SharedLoopback = true
 	places := []site.Host{{In: b.node.In()}}

@@ -13,7 +13,7 @@ import (
 // R5: no point is offered before the first copy is whole, and a copy that is
 // interrupted by kill -9 of the source, or of the target that takes it, goes on.
 func TestInitialCopySurvivesKills(t *testing.T) {
-	b := &bed{T: t, ctx: t.Context()}
+	b := &bed{T: t, ctx: accepting(t)}
 	dir, err := os.MkdirTemp("", "st")
 	b.must(err)
 	b.dir = dir

@@ -162,7 +162,7 @@ func newDBBed(t *testing.T) *dbBed {
 	if err := site.CanMount(); err != nil {
 		t.Skipf("no file system on an NBD export here: %v", err)
 	}
-	b := &dbBed{bed: &bed{T: t, ctx: t.Context(), seed: newSeed(t)}, pg: &dbload.Postgres{}, lite: &dbload.SQLite{}}
+	b := &dbBed{bed: &bed{T: t, ctx: accepting(t), seed: newSeed(t)}, pg: &dbload.Postgres{}, lite: &dbload.SQLite{}}
 	b.witnesses = []*witness{{database: b.pg}, {database: b.lite}}
 	for _, w := range b.witnesses {
 		if err := w.Can(); err != nil {

@@ -17,7 +17,7 @@ import (
 // bareBed has machines without certificates and configurations.
 func bareBed(t *testing.T) *bed {
 	t.Helper()
-	b := &bed{T: t, ctx: t.Context()}
+	b := &bed{T: t, ctx: accepting(t)}
 	var err error
 	b.dir, err = os.MkdirTemp("", "st")
 	b.must(err)

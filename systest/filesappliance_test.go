@@ -56,7 +56,7 @@ func TestFilesOfEveryFileSystem(t *testing.T) {
 	if err := site.CanMount(); err != nil {
 		t.Skipf("no file system on an NBD export here: %v", err)
 	}
-	b := &bed{T: t, ctx: t.Context()}
+	b := &bed{T: t, ctx: accepting(t)}
 	useGuestKernel(t)
 	var err error
 	b.dir, err = os.MkdirTemp("", "st")

@@ -70,7 +70,7 @@ type fsBed struct {
 }
 
 func newFSBed(t *testing.T, k fileSystem, seed uint64) *fsBed {
-	b := &fsBed{bed: &bed{T: t, ctx: t.Context(), seed: seed, rng: rand.New(rand.NewPCG(seed, 1))}, fs: k}
+	b := &fsBed{bed: &bed{T: t, ctx: accepting(t), seed: seed, rng: rand.New(rand.NewPCG(seed, 1))}, fs: k}
 	tool(b.bed, k.make[0], "-V")
 	var err error
 	b.dir, err = os.MkdirTemp("", "st")

@@ -17,7 +17,7 @@ import (
 // after a kill.
 func TestFourGiBOfZeros(t *testing.T) {
 	const size, most = 6 << 30, 1<<32 - 4096
-	b := &bed{T: t, ctx: t.Context()}
+	b := &bed{T: t, ctx: accepting(t)}
 	var err error
 	b.dir, err = os.MkdirTemp("", "st")
 	b.must(err)

@@ -29,7 +29,7 @@ func fullDisk(t *testing.T, onFull string) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root to mount a small file system")
 	}
-	b := &bed{T: t, ctx: t.Context(), seed: 7}
+	b := &bed{T: t, ctx: accepting(t), seed: 7}
 	var err error
 	b.dir, err = os.MkdirTemp("", "st")
 	b.must(err)

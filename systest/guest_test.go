@@ -95,7 +95,7 @@ func bootGuest(t *testing.T) *guestBed { return bootGuestKernel(t, "") }
 
 // bootGuestKernel is bootGuest with an unpacked kernel package.
 func bootGuestKernel(t *testing.T, kernel string) *guestBed {
-	b := &guestBed{bed: &bed{T: t, ctx: t.Context()}}
+	b := &guestBed{bed: &bed{T: t, ctx: accepting(t)}}
 	var err error
 	b.dir, err = os.MkdirTemp("", "st")
 	b.must(err)

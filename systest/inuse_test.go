@@ -35,7 +35,7 @@ func TestPhysicalDisksInGuest(t *testing.T) {
 	if !*wholeSystem {
 		t.Skip("make guest runs it")
 	}
-	b := &guestBed{bed: &bed{T: t, ctx: t.Context(), dir: t.TempDir()}}
+	b := &guestBed{bed: &bed{T: t, ctx: accepting(t), dir: t.TempDir()}}
 	root, err := boot.Root(b.ctx)
 	if errors.Is(err, boot.ErrNoSystem) {
 		t.Skip(err)

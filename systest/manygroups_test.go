@@ -57,7 +57,7 @@ type groupBed struct {
 }
 
 func newGroupBed(t *testing.T, n int) *groupBed {
-	b := &groupBed{bed: &bed{T: t, ctx: t.Context(), seed: newSeed(t)}, n: n}
+	b := &groupBed{bed: &bed{T: t, ctx: accepting(t), seed: newSeed(t)}, n: n}
 	t.Logf("seed %d (-judge.seed)", b.seed)
 	b.rng = rand.New(rand.NewPCG(b.seed, 3))
 	var err error

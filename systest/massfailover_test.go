@@ -72,7 +72,7 @@ func (f *follower) run(ctx context.Context, seed uint64) error {
 
 // Groups of mixed sizes fail over by one plan while they are written to, lose a node, and fail back.
 func TestMassFailover(t *testing.T) {
-	b := &groupBed{bed: &bed{T: t, ctx: t.Context(), seed: newSeed(t)}, n: sized(50, 12)}
+	b := &groupBed{bed: &bed{T: t, ctx: accepting(t), seed: newSeed(t)}, n: sized(50, 12)}
 	t.Logf("seed %d (-judge.seed)", b.seed)
 	var err error
 	b.dir, err = os.MkdirTemp("", "mf")

@@ -216,7 +216,7 @@ func (b *bed) nap(most int) {
 // its end included, is given up with the writes, and there are no points until
 // all of it has arrived.
 func TestOverflowDuringTheFirstCopy(t *testing.T) {
-	b := &bed{T: t, ctx: t.Context(), seed: newSeed(t)}
+	b := &bed{T: t, ctx: accepting(t), seed: newSeed(t)}
 	t.Logf("seed %d", b.seed)
 	b.rng = rand.New(rand.NewPCG(b.seed, 0))
 	var err error

@@ -54,7 +54,7 @@ func newPlanBed(t *testing.T, scripts map[string]string) *planBed {
 // preparePlanBed makes everything and starts nothing.
 func preparePlanBed(t *testing.T, scripts map[string]string) *planBed {
 	t.Helper()
-	b := &planBed{bed: &bed{T: t, ctx: t.Context()}, groups: map[string]string{"g": "a", "h": "b"}}
+	b := &planBed{bed: &bed{T: t, ctx: accepting(t)}, groups: map[string]string{"g": "a", "h": "b"}}
 	var err error
 	if b.dir, err = os.MkdirTemp("", "st"); err != nil {
 		t.Fatal(err)

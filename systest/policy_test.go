@@ -106,7 +106,7 @@ type policyBed struct {
 }
 
 func newPolicyBed(t *testing.T, checks string) *policyBed {
-	b := &policyBed{bed: &bed{T: t, ctx: t.Context()}}
+	b := &policyBed{bed: &bed{T: t, ctx: accepting(t)}}
 	var err error
 	b.dir, err = os.MkdirTemp("", "pol")
 	b.must(err)

@@ -36,7 +36,7 @@ func newPowerBed(t *testing.T, lax bool) *powerBed {
 	if err := site.CanMount(); err != nil {
 		t.Skip(err)
 	}
-	b := &powerBed{bed: &bed{T: t, ctx: t.Context(), seed: *powerSeed}}
+	b := &powerBed{bed: &bed{T: t, ctx: accepting(t), seed: *powerSeed}}
 	if b.seed == 0 {
 		b.seed = newSeed(t)
 	}

@@ -30,7 +30,7 @@ func newProxmoxBed(t *testing.T, p *virt.Proxmox) *proxmoxBed {
 // newProxmoxBedWith is newProxmoxBed with the programs in bin.
 func newProxmoxBedWith(t *testing.T, bin string, p *virt.Proxmox) *proxmoxBed {
 	t.Helper()
-	b := &proxmoxBed{captureBed: &captureBed{bed: &bed{T: t, ctx: t.Context()}, diskNames: []string{"virtio0", "virtio1"}},
+	b := &proxmoxBed{captureBed: &captureBed{bed: &bed{T: t, ctx: accepting(t)}, diskNames: []string{"virtio0", "virtio1"}},
 		pve: p, id: p.ID(0), copyID: p.ID(1), testID: p.ID(2)}
 	nodes := []*virt.Proxmox{p}
 	here := site.Host{Addr: p.Addr, In: p.DaemonIn()}

@@ -14,7 +14,7 @@ import (
 // The copy of a protected Debian server boots on a Proxmox node, and reports that it is ready.
 func TestRealProxmoxServer(t *testing.T) {
 	p := virt.RealProxmox(t)
-	b := &serverBed{bed: &bed{T: t, ctx: t.Context()}, host: p.Host}
+	b := &serverBed{bed: &bed{T: t, ctx: accepting(t)}, host: p.Host}
 	p.Run("ip", "link", "add", serverbed.Bridge, "up", "type", "bridge")
 	t.Cleanup(func() { b.must(p.Command(context.Background(), "ip", "link", "delete", serverbed.Bridge).Run()) })
 	p.Run("ip", "address", "add", serverbed.SiteAddr+"/24", "dev", serverbed.Bridge)

@@ -143,7 +143,7 @@ func newDetectionBed(t *testing.T, k fileSystem, samples string) *detectionBed {
 	if k.kind == "ext4" {
 		k.make = []string{"mkfs.ext4", "-q", "-F", "-b", "4096", "-m", "0", "-E", "lazy_itable_init=0"}
 	}
-	b := &detectionBed{fsBed: &fsBed{bed: &bed{T: t, ctx: t.Context()}, fs: k}, samples: samples}
+	b := &detectionBed{fsBed: &fsBed{bed: &bed{T: t, ctx: accepting(t)}, fs: k}, samples: samples}
 	var err error
 	b.dir, err = os.MkdirTemp("", "st")
 	b.must(err)

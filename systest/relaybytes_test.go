@@ -46,7 +46,7 @@ func bothWays(t *testing.T, hosts int, fn func(f *office, relays ...*site.Node))
 // The first copy of clones costs at most a third through a relay. Each clone has a fiftieth of its
 // disk in a file of its own, which does not shrink.
 func TestRelayBytesOfClones(t *testing.T) {
-	b := &bed{T: t, ctx: t.Context(), dir: t.TempDir()}
+	b := &bed{T: t, ctx: accepting(t), dir: t.TempDir()}
 	hosts, size, tree := 8, int64(16<<20), strings.TrimSpace(tool(b, "go", "list", "-f", "{{.Dir}}", "net"))
 	if *relayFull {
 		hosts, size, tree = 20, 256<<20, filepath.Join(b.dir, "debian")

@@ -118,7 +118,7 @@ func TestServerGetsNewAddresses(t *testing.T) {
 // A VM installs the same unit without joining a site. The test gives it the OEM strings, as a runner would.
 func TestPreparedGuestGetsNewAddresses(t *testing.T) {
 	virt.Require(t, "mmdebstrap", "mkfs.vfat", "sfdisk", "depmod", "make")
-	b := &serverBed{bed: &bed{T: t, ctx: t.Context(), dir: t.TempDir()}, host: virt.NewHost(t)}
+	b := &serverBed{bed: &bed{T: t, ctx: accepting(t), dir: t.TempDir()}, host: virt.NewHost(t)}
 	b.lan, b.computer = serverbed.NewNetwork(b.host), serverbed.NewComputer(b.host, 1, false)
 	var err error
 	b.kernelRoot, err = b.computer.Install(b.ctx, "6.1")

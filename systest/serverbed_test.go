@@ -47,7 +47,7 @@ func newServerBed(t *testing.T, kernel string, uefi bool) *serverBed {
 func newServerBedOn(t *testing.T, kernel string, uefi bool, cpus int) *serverBed {
 	t.Helper()
 	virt.Require(t, "mmdebstrap", "mkfs.vfat", "sfdisk", "depmod", "psql", "make")
-	b := &serverBed{bed: &bed{T: t, ctx: t.Context()}, host: virt.NewHost(t), stopLoad: func() {}}
+	b := &serverBed{bed: &bed{T: t, ctx: accepting(t)}, host: virt.NewHost(t), stopLoad: func() {}}
 	b.lan = serverbed.NewNetwork(b.host)
 	b.computer = serverbed.NewComputer(b.host, 1, uefi)
 	b.computer.CPUs = cpus

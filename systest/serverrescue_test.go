@@ -13,7 +13,7 @@ import (
 // An image without built-in answers boots, finds its drivers, gets an address by DHCP, and joins.
 func TestServerRescueImage(t *testing.T) {
 	virt.Require(t, "mmdebstrap", "dnsmasq", "grub-mkrescue")
-	b := &serverBed{bed: &bed{T: t, ctx: t.Context()}, host: virt.NewHost(t)}
+	b := &serverBed{bed: &bed{T: t, ctx: accepting(t)}, host: virt.NewHost(t)}
 	serverbed.NewNetwork(b.host)
 	b.computer = serverbed.NewComputer(b.host, 1, false)
 	root, err := b.computer.Install(b.ctx, "6.1")

@@ -17,7 +17,7 @@ import (
 // unix socket and plain TCP: what is judged here needs no second site.
 func newSource(t *testing.T, size uint64) (b *bed, tcp string) {
 	t.Helper()
-	b = &bed{T: t, ctx: t.Context(), seed: newSeed(t)}
+	b = &bed{T: t, ctx: accepting(t), seed: newSeed(t)}
 	t.Logf("seed %d", b.seed)
 	b.rng = rand.New(rand.NewPCG(b.seed, 0))
 	b.disks = []redoubt.Disk{{ID: 1, Name: "a", Size: size}, {ID: 2, Name: "b", Size: size}}

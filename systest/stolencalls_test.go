@@ -37,7 +37,7 @@ ResumePlanRun CleanupPlanRun RunPlanScript CheckPlanScripts
 ListSuspicions GetArchive SetArchive ArchivePoint RemoveArchive GetKeys InitKeys VerifyRecoveryKey
 ConnectVCenter DisconnectVCenter GetVCenter ForgetVCenterMatch ListVCenterMachines
 ShareDisk UnshareDisk CheckSharing
-GetSafeguards ListRequests ApproveRequest CancelRequest
+PreviewCall GetSafeguards ListRequests ApproveRequest CancelRequest
 
 ProtectGroup {}
 SetSafeguards {"delay": "0s", "noApprovers": true}

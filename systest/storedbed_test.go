@@ -175,7 +175,7 @@ func (s *storedSite) pack(file string) {
 // unpackSite returns a stored site with this version's programs, and starts nothing.
 func unpackSite(t *testing.T, version, file string) *storedSite {
 	t.Helper()
-	b := &bed{T: t, ctx: t.Context(), seed: newSeed(t)}
+	b := &bed{T: t, ctx: accepting(t), seed: newSeed(t)}
 	s := &storedSite{upgrade: &upgrade{b, binDir}, version: version}
 	notes, err := exec.Command("tar", "--extract", "--xz", "--to-stdout", "--file", file, "./notes.json").Output()
 	b.must(err)

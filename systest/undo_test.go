@@ -30,7 +30,7 @@ func newUndoBed(t *testing.T, size, checks string) undoBed {
 	if err := site.CanMount(); err != nil {
 		t.Skipf("no file system on an NBD export here: %v", err)
 	}
-	b := undoBed{&bed{T: t, ctx: t.Context()}}
+	b := undoBed{&bed{T: t, ctx: accepting(t)}}
 	var err error
 	b.dir, err = os.MkdirTemp("", "undo")
 	b.must(err)

@@ -37,7 +37,7 @@ func newHypervisorBedOn(t *testing.T, home, away *virt.Host) *hypervisorBed {
 
 func newHypervisorBedOf(t *testing.T, bin string, home, away *virt.Host) *hypervisorBed {
 	t.Helper()
-	b := &hypervisorBed{bed: &bed{T: t, ctx: t.Context()}, home: home, away: away, bin: bin}
+	b := &hypervisorBed{bed: &bed{T: t, ctx: accepting(t)}, home: home, away: away, bin: bin}
 	var err error
 	b.dir, err = os.MkdirTemp("", "st")
 	b.must(err)

@@ -23,7 +23,7 @@ type runnerBed struct{ *hypervisorBed }
 
 // enrolledWithRunner founds a site by tokens. The host after its nodes, on kvm, is a runner and no node.
 func enrolledWithRunner(t *testing.T, nodes int) (b runnerBed, kvm *virt.Host) {
-	b = runnerBed{&hypervisorBed{bed: &bed{T: t, ctx: t.Context()}, home: virt.NewHost(t), away: virt.NewHost(t)}}
+	b = runnerBed{&hypervisorBed{bed: &bed{T: t, ctx: accepting(t)}, home: virt.NewHost(t), away: virt.NewHost(t)}}
 	kvm = virt.NewHost(t)
 	b.dir = filepath.Join(kvm.Dir, "st")
 	b.must(os.Mkdir(b.dir, 0o755))

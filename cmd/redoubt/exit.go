@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -87,7 +88,7 @@ func (a *app) finish(ctx context.Context, err error) int {
 	if a.json {
 		doc := struct {
 			Error jsonError `json:"error"`
-		}{jsonError{Reason: string(admin.ReasonOf(err)), Message: err.Error(), Hint: hint, ExitCode: code}}
+		}{jsonError{Reason: string(admin.ReasonOf(err)), Message: err.Error(), Hint: hint, ExitCode: code, Unaccepted: unacceptedKinds(err)}}
 		enc := json.NewEncoder(raw(a.err))
 		enc.SetEscapeHTML(false)
 		if enc.Encode(doc) == nil {
@@ -106,6 +107,18 @@ type jsonError struct {
 	Message  string `json:"message"`
 	Hint     string `json:"hint"`
 	ExitCode int    `json:"exit_code"`
+
+	Unaccepted []string `json:"unaccepted,omitempty"` // the kinds of the consequences that need --yes
+}
+
+func unacceptedKinds(err error) (kinds []string) {
+	if refusal, ok := errors.AsType[*admin.ConsentError](err); ok {
+		for _, c := range refusal.Consequences {
+			kinds = append(kinds, c.Kind)
+		}
+	}
+	slices.Sort(kinds)
+	return slices.Compact(kinds)
 }
 
 // missingFile is the error of a file or folder of this host that is not there; it

@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/site/calls"
 	"github.com/redoubt-dr/redoubt/internal/site/health"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -34,7 +35,8 @@ func (e *CommandError) Error() string {
 // Unwrap returns the cause: an *exec.ExitError as a rule.
 func (e *CommandError) Unwrap() error { return e.Err }
 
-// Run runs redoubt with these arguments and returns what it prints.
+// Run runs redoubt with these arguments and returns what it prints. If ctx accepts everything (see
+// admin.Accepting), a command that can destroy something gets --yes, here and in Call.
 func (s *Site) Run(ctx context.Context, args ...string) (string, error) {
 	b, err := s.output(ctx, args...)
 	return string(b), err
@@ -47,13 +49,30 @@ func (s *Site) run(ctx context.Context, args ...string) error {
 }
 
 func (s *Site) output(ctx context.Context, args ...string) ([]byte, error) {
-	cmd := exec.CommandContext(ctx, filepath.Join(s.BinDir, "redoubt"), args...)
+	program := filepath.Join(s.BinDir, "redoubt")
+	if slices.Contains(admin.Accepted(ctx), admin.AcceptAll) && takesYes(ctx, program, args) {
+		args = append(slices.Clone(args), "--yes")
+	}
+	cmd := exec.CommandContext(ctx, program, args...)
 	var out, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &stderr
 	if err := cmd.Run(); err != nil {
 		return nil, &CommandError{Args: args, Stderr: stderr.String(), Err: errors.Join(ctx.Err(), err)}
 	}
 	return out.Bytes(), nil
+}
+
+// takesYes reports whether args name a command that can destroy something, and that has the flag
+// --yes in this program, which may be of an earlier release.
+func takesYes(ctx context.Context, program string, args []string) bool {
+	line := " " + strings.Join(args, " ") + " "
+	for _, call := range calls.All() {
+		if call.Loss == calls.Assessed && strings.Contains(line, " "+call.Command+" ") {
+			help, _ := exec.CommandContext(ctx, program, append(slices.Clone(args), "--help")...).Output() // The command itself reports an error.
+			return bytes.Contains(help, []byte("  --yes  "))
+		}
+	}
+	return false
 }
 
 // Call runs `redoubt --json ARGS` against a node and reads its answer into
