@@ -57,13 +57,31 @@ func (g *Group) UnflushedClients(e redoubt.Epoch) []string {
 // wrote is made durable in its image, which is left alone from then on, and the
 // order of writes says that it has left. Points of before keep it. A host that does
 // not write the group lets go of disks that its history does not have.
-func (g *Group) RemoveDisk(ctx context.Context, name string) (redoubt.Disk, error) {
+//
+// If the disk has clients, mayDisconnect is called right before they are sent away, and its error
+// refuses the removal. It may be nil, and must not change the group.
+func (g *Group) RemoveDisk(ctx context.Context, name string, mayDisconnect func() error) (redoubt.Disk, error) {
 	if d, ok := g.authority.identity().disk(name); ok {
 		if err := g.interference.refuseReplaced("remove a disk from group", d); err != nil {
 			return d, err
 		}
 	}
-	return g.roster.remove(ctx, name)
+	return g.roster.remove(ctx, name, mayDisconnect)
+}
+
+// CanRemoveDisk reports whether the group's state allows RemoveDisk now.
+func (g *Group) CanRemoveDisk(name string) bool {
+	_, err := g.roster.removable(name)
+	return err == nil
+}
+
+// TLSClients returns the sorted names of the clients that are connected with a certificate.
+func (g *Group) TLSClients() (names []string) {
+	for _, name := range g.exports.tlsClients.Range {
+		names = append(names, name.(string))
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // Bookmark names the present position and returns it, once it is durable here.

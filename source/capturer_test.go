@@ -246,7 +246,7 @@ func TestCaptureFollowsTheDisks(t *testing.T) {
 		if err := b.group.Status().Capture.Err; !strings.Contains(redoubt.Hint(err), "disk remove") || b.vm.Stats().Cuts > cuts+25 {
 			b.Errorf("after %d cuts without a disk, the error is: %v", b.vm.Stats().Cuts-cuts, err)
 		}
-		_, err := b.group.RemoveDisk(b.Context(), "vdb")
+		_, err := b.group.RemoveDisk(b.Context(), "vdb", nil)
 		b.must(err)
 		b.settle()
 	})
@@ -339,7 +339,7 @@ func TestCaptureMakesNoPointWithoutADisk(t *testing.T) {
 		b.write("sda", 0, 32<<20)
 		b.must(b.group.AddDisks([]DiskConfig{{Name: "sda", CapturedSize: 32 << 20}}, func() error { return nil }))
 		for _, name := range []string{"vda", "vdb"} {
-			_, err := b.group.RemoveDisk(b.Context(), name)
+			_, err := b.group.RemoveDisk(b.Context(), name, nil)
 			b.must(err)
 		}
 		time.Sleep(60 * cutEvery)

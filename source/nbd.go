@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 
@@ -26,6 +27,8 @@ type exports struct {
 	socket    string
 	local     net.Listener         // at socket
 	tcp       atomic.Pointer[port] // nil if there is none
+
+	tlsClients sync.Map // the name in the certificate of each connection over TLS
 }
 
 // port is where NBD is served over TCP.
@@ -214,7 +217,14 @@ func (x *exports) guard(peer tls.ConnectionState, end func(why error)) (release 
 		}
 	}(x.settings())
 	unguard := x.host.Credentials.Guard(peer, end)
-	return func() { cancel(); unguard() }
+	if id, err := pki.PeerIdentity(peer); err == nil && id.Role == pki.RoleClient {
+		x.tlsClients.Store(&peer, id.Name)
+	}
+	return func() {
+		cancel()
+		unguard()
+		x.tlsClients.Delete(&peer)
+	}
 }
 
 func errListen(addr string, err error) error {

@@ -17,7 +17,7 @@ func TestRemovingAReplacedImage(t *testing.T) {
 	if err := errors.Join(os.Remove(path), os.WriteFile(path, make([]byte, 1<<20), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	_, removeErr := g.RemoveDisk(t.Context(), "d1")
+	_, removeErr := g.RemoveDisk(t.Context(), "d1", nil)
 	_, deleteErr := h.Remove(t.Context(), "g", "me", false)
 	for _, err := range []error{removeErr, deleteErr} {
 		if err == nil || !strings.Contains(err.Error(), "was replaced") {

@@ -32,11 +32,8 @@ type roster struct {
 	blocked atomic.Pointer[blockage]
 }
 
-// remove does Group.RemoveDisk. A crash before group.json says so leaves the disk as it
-// was; after that the rest is done by itself.
-func (ro *roster) remove(ctx context.Context, name string) (redoubt.Disk, error) {
-	ro.authority.step.Lock()
-	defer ro.authority.step.Unlock()
+// removable returns the disk with the name, or why it cannot be removed now.
+func (ro *roster) removable(name string) (redoubt.Disk, error) {
 	id := ro.authority.identity()
 	d, ok := id.disk(name)
 	fail := func(err error, hint string) (redoubt.Disk, error) {
@@ -70,16 +67,32 @@ func (ro *roster) remove(ctx context.Context, name string) (redoubt.Disk, error)
 	case !joining && len(ro.authority.identity().members()) == 1:
 		return fail(fmt.Errorf("the disk is the group's last disk: %w", redoubt.ErrState), "to end the group's protection, run redoubt group unprotect "+string(ro.cfg.Name))
 	}
+	return d, nil
+}
+
+// remove does Group.RemoveDisk. A crash before group.json says so leaves the disk as it
+// was; after that the rest is done by itself.
+func (ro *roster) remove(ctx context.Context, name string, mayDisconnect func() error) (redoubt.Disk, error) {
+	ro.authority.step.Lock()
+	defer ro.authority.step.Unlock()
+	d, err := ro.removable(name)
+	if err == nil && mayDisconnect != nil && ro.exports.server.Clients(name) > 0 {
+		err = mayDisconnect()
+	}
+	if err != nil {
+		return d, err
+	}
+	follows := ro.authority.Role().Mode != ModeWriter
 	v, _ := ro.disks.Volume(name)
 	if err := ro.exports.server.Remove(name); err != nil && ro.servesDisks {
 		return d, err
 	}
-	err := ro.disks.Remove(ctx, d.ID, func() error {
+	err = ro.disks.Remove(ctx, d.ID, func() error {
 		crashpoint.Here("source.remove.closed")
 		return ro.authority.changeIdentity(func(id *identity) { id.remove(d) })
 	})
 	if _, stays := ro.authority.identity().disk(name); stays {
-		return fail(errors.Join(err, ro.exports.add(v)), "the disk stays in the group; fix the cause, and remove the disk again")
+		return d, &redoubt.Error{Op: "remove disk", Object: name, Err: errors.Join(err, ro.exports.add(v)), Hint: "the disk stays in the group; fix the cause, and remove the disk again"}
 	}
 	if err != nil {
 		ro.log.Warn("cannot close the image of a removed disk", "disk", name, "err", err)

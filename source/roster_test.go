@@ -56,10 +56,10 @@ func TestSecondaryKnowsTheDisks(t *testing.T) {
 		t.Error("it must join again")
 	}
 	head := g.journal.Head().LSN
-	if _, err := g.RemoveDisk(t.Context(), first.Name); !errors.Is(err, redoubt.ErrState) {
+	if _, err := g.RemoveDisk(t.Context(), first.Name, nil); !errors.Is(err, redoubt.ErrState) {
 		t.Errorf("removed while the disks are copied: %v", err)
 	}
-	if _, err := g.RemoveDisk(t.Context(), "more"); err != nil {
+	if _, err := g.RemoveDisk(t.Context(), "more", nil); err != nil {
 		t.Fatal(err)
 	}
 	if got := g.journal.Head().LSN; got != head+1 || len(g.authority.identity().Leaving) != 1 {

@@ -110,7 +110,7 @@ func TestStopAfterADiskWasRemoved(t *testing.T) {
 	if err := g.copy.finish(g.journal.Head().LSN); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := g.RemoveDisk(t.Context(), "logs"); err != nil {
+	if _, err := g.RemoveDisk(t.Context(), "logs", nil); err != nil {
 		t.Fatal(err)
 	}
 	stops := func(job uint64) {

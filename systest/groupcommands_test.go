@@ -156,6 +156,12 @@ func TestGroupChangesGoUnnoticed(t *testing.T) {
 		t.Skip("qemu-io does not start: run scripts/deps.sh: ", err)
 	}
 	b.until(func() bool { return b.source("a").Clients > 0 })
+	for _, change := range []string{"group set g nbd.clients=vm2", "protect " + b.dir + "/a --set nbd.clients=vm2"} {
+		if err := b.site.Call(t.Context(), src, nil, strings.Fields(change)...); err == nil || !strings.Contains(err.Error(), "client vm1 is connected") {
+			t.Fatalf("%s: %v", change, err)
+		}
+	}
+	b.must(b.site.Call(t.Context(), src, nil, "group", "set", groupName, "nbd.clients=vm1,vm2"))
 	b.atHost("protect", b.image("c", 1<<20).Path, "--group", groupName, "--set", "nbd.listen=127.0.0.2:0", "--set", "journal.max=1GiB")
 	fmt.Fprintln(in, "write -f -P 7 0 4k") // it cannot have connected again: its port is gone
 	if err := errors.Join(in.Close(), client.Wait()); err != nil || !strings.Contains(out.String(), "wrote 4096") {

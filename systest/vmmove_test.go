@@ -121,7 +121,7 @@ func moveThreeDisks(b *hypervisorBed) {
 	m.sparse()
 
 	m.home.Define(virt.Domain{Name: "clone", Disks: []virt.Disk{b.overlayOn(disks[1])}})
-	m.move("release", "--delete-originals")
+	m.move("release", "--delete-originals", "--yes")
 	if left := m.status().Originals; !slices.Equal(left, old[1:]) {
 		m.Errorf("left are %q, want the clone's backing file and the device", left)
 	}

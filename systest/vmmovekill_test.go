@@ -39,7 +39,7 @@ func TestMoveSurvivesKills(t *testing.T) {
 				} else if step != "served" {
 					m.killDuring("release", step, victim)
 				}
-				m.move("release", "--delete-originals")
+				m.move("release", "--delete-originals", "--yes")
 				if left := m.images(); !slices.Equal(left, m.storage()) || strings.Contains(m.on(m.home, "group", "list"), name) {
 					t.Errorf("the group is left, or more than the disks: %q", left)
 				}

@@ -62,7 +62,7 @@ func TestMoveKeepsTheLastImage(t *testing.T) {
 	m.move("protect")
 	m.move("release")
 	m.must(os.Remove(m.storage()[0]))
-	m.refuses("current image", m.line("release", "--delete-originals")...)
+	m.refuses("current image", m.line("release", "--delete-originals", "--yes")...)
 	m.holds(0, m.status().Originals[0])
 }
 

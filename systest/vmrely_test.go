@@ -193,7 +193,7 @@ func moveInPools(b *hypervisorBed) {
 	m.move("protect", "--no-wait", "--to", filepath.Dir(image.Path))
 	b.starts("tf-too", "out of date")
 	b.home.Virsh("undefine", "tf-too")
-	m.says(m.line("protect", "--no-wait", "--delete-originals"), "deleted "+image.Path)
+	m.says(m.line("protect", "--no-wait", "--delete-originals", "--yes"), "deleted "+image.Path)
 	if list := m.virsh("pool-refresh live; vol-list live"); strings.Contains(list, ".img") {
 		m.Errorf("the pool lists protected images: %s", list)
 	}

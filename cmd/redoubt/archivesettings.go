@@ -20,8 +20,8 @@ import (
 
 type settingsRestore struct {
 	bucketCommand
-	site                           string
-	listOnly, dryRun, shorten, yes bool
+	site                      string
+	listOnly, dryRun, shorten bool
 }
 
 func archiveSettingsCommand(a *app) *cobra.Command {
@@ -38,7 +38,6 @@ none. The usual rights, delays and approvals apply. If it exits with code 4, som
 	f.BoolVar(&b.listOnly, "list", false, "only list the archived versions; this needs no site")
 	f.BoolVar(&b.dryRun, "dry-run", false, "only show what would be applied; the exit code is 4 if a setting cannot be restored")
 	f.BoolVar(&b.shorten, "shorten", false, "also apply settings that shorten the retention of existing groups")
-	f.BoolVar(&b.yes, "yes", false, yesUsage)
 	return b.define(c, b.run)
 }
 
@@ -103,11 +102,11 @@ func (b *settingsRestore) run(c *cobra.Command, _ []string) error {
 		}
 		return &redoubt.Error{Op: "restore settings", Err: fmt.Errorf("%d of %d settings would not be restored: %w", failing, len(steps), redoubt.ErrState), Hint: "nothing was changed; the output above lists the problems"}
 	}
-	if !b.yes && b.interactive() {
+	if b.asks() {
 		preview.print(b.err)
-		if err := b.confirm(c.Context(), notices("these settings replace those of the same name, and locks become firm after their grace period")); err != nil {
-			return err
-		}
+	}
+	if err := b.confirmSteps(c.Context(), steps, []string{"these settings replace those of the same name"}); err != nil {
+		return err
 	}
 	out, left := b.apply(c.Context(), heading, steps, false)
 	if err := b.show(out, out.print); err != nil || left == 0 {

@@ -34,7 +34,7 @@ type consent struct {
 
 // severalCalls lists the commands that make an assessed call, although the table in package calls
 // does not name them for it. They get --yes, but a dry run is their own business.
-var severalCalls = []string{"site apply", "archive restore-settings"}
+var severalCalls = []string{"site apply", "archive restore-settings", "vm protect", "vm release"}
 
 const yesUsage = "accept what this destroys, without a question; without a terminal, the command is otherwise refused"
 
@@ -119,6 +119,9 @@ func (a *app) beforeCall(ctx context.Context, request proto.Message) error {
 	}
 	r, err := a.previewCall(ctx, request)
 	if errors.Is(err, redoubt.ErrUnavailable) && ctx.Err() == nil { // A daemon of 0.6.0 would act without a check.
+		if _, err := query(ctx, a, a.timeout, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{}); err != nil {
+			return err // No daemon answers, so there is nothing to confirm.
+		}
 		return a.confirm(ctx, notices("cannot determine what this command would destroy: "+errtext.Describe(err)))
 	}
 	return a.confirm(ctx, r.GetConsequences()) // The call itself reports any other error.

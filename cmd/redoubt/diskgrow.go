@@ -21,7 +21,8 @@ keep the old size. NBD clients see the new size when they reconnect. A disk cann
 
 Existing data in the added space is copied to the secondary site, and the group gets no new
 recovery points until the copy finishes. The added space of a block device is read completely. If
-you do not need its contents, use --zero to avoid the copy.
+you do not need its contents, use --zero to avoid the copy. That needs your confirmation unless
+the space is known to be empty.
 
 After a committed failover, run it on a node of the secondary site, with --size. Reverse replication
 enlarges the host's image file. A block device must be enlarged before the host can catch up.`,

@@ -14,10 +14,10 @@ func removeDiskCommand(a *app) *cobra.Command {
 	var host string
 	c := &cobra.Command{
 		Use: "remove GROUP DISK", Short: "remove a disk from its group while the other disks stay in use", Args: args("GROUP", "DISK"),
-		Long: `Run it on the host. The disk's NBD clients are disconnected, and its image keeps all their
-writes. Earlier recovery points still contain the disk; later ones do not. If the configuration
-file lists the disk, remove it there afterwards. If you add the disk again, it counts as a new
-disk.
+		Long: `Run it on the host, after stopping the disk's clients; disconnecting them needs your confirmation.
+The image keeps all writes. Earlier recovery points still contain the disk; later ones do not. If
+the configuration file lists the disk, remove it there afterwards. If you add the disk again, it
+counts as a new disk.
 
 You cannot remove a group's last disk, or remove a disk during a failover or while
 disks are being copied to the other site. With --host, a disk that has clients is refused too.`,

@@ -73,7 +73,7 @@ delays deletions, the points stay until the request is due; see "redoubt request
 					fmt.Fprintln(w, "the recovery points stay until the request has run; protecting the group again before then cancels their deletion")
 				} else if r.DeletePoints {
 					fmt.Fprintf(w, "deleting %d segments (%s in total on all nodes); run redoubt status %s to see the progress\n", o.DeletedSegments, iec(o.DeletedBytes), args[0])
-					fmt.Fprintln(w, "any "+unreadableBranches)
+					fmt.Fprintln(w, "any branches saved on the protected host become unreadable, because they need data from the deleted recovery points")
 				}
 			})
 		}),

@@ -9,6 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/install/enrol"
@@ -17,27 +21,21 @@ import (
 
 // The following methods serve testdata/confirm.txtar and testdata/escapes.txtar.
 
-func (s *site) GetRetention(context.Context, *adminv1.GetRetentionRequest) (*adminv1.GetRetentionResponse, error) {
-	return &adminv1.GetRetentionResponse{Policy: "every=15m,1h=14d,bookmarks=14d",
-		Tiers: []*adminv1.RetentionTier{{Points: 900, Oldest: ago(time.Minute)}, {Points: 48, Oldest: ago(48 * time.Hour)}},
-		Pins:  []*adminv1.Pin{{Name: "audit", Kind: "pin", By: "operator/ann", Position: &adminv1.Position{Epoch: 1, Lsn: 7}, Time: ago(time.Hour)}}}, nil
-}
-
-func (s *site) PlanRetention(context.Context, *adminv1.PlanRetentionRequest) (*adminv1.PlanRetentionResponse, error) {
-	return &adminv1.PlanRetentionResponse{Drop: []*adminv1.RetentionReason{{Points: 47, Oldest: ago(48 * time.Hour)}}}, nil
+func (s *site) PreviewCall(_ context.Context, r *adminv1.PreviewCallRequest) (*adminv1.PreviewCallResponse, error) {
+	out := &adminv1.PreviewCallResponse{}
+	switch r.Method {
+	case "UnprotectGroup":
+		out.Consequences = []*adminv1.Consequence{{Id: "history", Kind: admin.KindIrreversible, Text: "the whole history of group db would be deleted", UndoWithin: durationpb.New(7 * 24 * time.Hour)}}
+	case "DropBranch":
+		out.Consequences = []*adminv1.Consequence{{Id: "branch", Kind: admin.KindWrites, Text: "the only copy of 2 writes would be deleted", Hint: "export it first", NeedsAcceptance: true}}
+	case "DeletePolicy":
+		return nil, redoubt.ErrUnavailable
+	}
+	return out, nil
 }
 
 func (s *site) SetRetention(_ context.Context, r *adminv1.SetRetentionRequest) (*adminv1.SetRetentionResponse, error) {
 	return &adminv1.SetRetentionResponse{Policy: r.Policy}, nil
-}
-
-func (s *site) AcceptPolicy(_ context.Context, r *adminv1.AcceptPolicyRequest) (*adminv1.AcceptPolicyResponse, error) {
-	return &adminv1.AcceptPolicyResponse{Changes: []*adminv1.PolicyChange{{Group: r.Groups[0], From: "every=1h", To: "every=1m", Shortens: true},
-		{Group: r.Groups[0], Key: "retention_lock", To: "14d"}}}, nil
-}
-
-func (s *site) LockRetention(context.Context, *adminv1.LockRetentionRequest) (*adminv1.LockRetentionResponse, error) {
-	return &adminv1.LockRetentionResponse{Cost: &adminv1.LockCost{StoredBytes: 1 << 30, GrowthBytesPerDay: 1, NeedsBytes: 3 << 30, ExtraBytes: 2 << 30}}, nil
 }
 
 const hostileText = "a\x1b[2J\u009b\u202e\rb\nforged é"

@@ -89,7 +89,9 @@ func (a *app) createGroup(c *cobra.Command, r *adminv1.CreateGroupRequest, paths
 		return err
 	}
 	r.Host = f.host
-	r.OnlyEmpty = a.interactive() && !f.overwrite // scripts get a warning instead
+	// This only catches a mistyped path early. Nothing is destroyed either way, because reverse
+	// replication saves the blocks that it overwrites as a branch.
+	r.OnlyEmpty = a.interactive() && !f.overwrite
 	return askAndShow(c.Context(), a, (*admin.Client).CreateGroup, r, func(w io.Writer, o *adminv1.CreateGroupResponse) { printServed(w, o.Group, f.host) })
 }
 

@@ -152,12 +152,3 @@ for this request only, and only once. To refuse a request, run "redoubt request 
 	c.Flags().BoolVar(&skip, "skip-delay", false, "also agree to run the request without its delay; two approvers must do so, and retention locks still apply")
 	return c
 }
-
-// approvalLoss shows the request that is about to be approved.
-func approvalLoss(a *app, c *cobra.Command, args []string) (lines []string, _ error) {
-	r, err := ask(c.Context(), a, (*admin.Client).ListRequests, &adminv1.ListRequestsRequest{Id: args[0]})
-	for _, x := range r.GetRequests() {
-		lines = append(lines, requestLines(x)...)
-	}
-	return lines, err
-}

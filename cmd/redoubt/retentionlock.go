@@ -1,10 +1,8 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -12,9 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/effect"
-	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/monitor/events"
-	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
@@ -37,42 +33,6 @@ command, policy or clock change can remove or shorten the lock. Repeat the comma
 	}
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "only show which points would be locked, and the space that they need")
 	return c
-}
-
-// lockLoss shows the lock and its cost before the operator gives up the right to free that space.
-func lockLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
-	if flagIsTrue(c, "dry-run") {
-		return nil, nil
-	}
-	r, err := ask(c.Context(), a, (*admin.Client).LockRetention, &adminv1.LockRetentionRequest{Group: args[0], Period: args[1], DryRun: true})
-	if err != nil {
-		return nil, err
-	}
-	var text strings.Builder
-	printLockAndCost(&text, r)
-	return strings.Split(text.String()+"Once the lock is firm, no one can free the space of locked points, even if the nodes are full.", "\n"), nil
-}
-
-// policyLockCosts describes the locks that changes of site policies set or extend.
-func (a *app) policyLockCosts(ctx context.Context, changes []*adminv1.PolicyChange) (lines []string) {
-	for _, change := range changes {
-		period, _ := timeline.ParseSpan(change.To) // empty means no lock
-		before, _ := timeline.ParseSpan(change.From)
-		if change.Key != policy.KeyRetentionLock || period <= before {
-			continue
-		}
-		if len(lines) == maxGroupsCounted {
-			return append(lines, "This also locks more groups; --dry-run lists them.")
-		}
-		r, err := ask(ctx, a, (*admin.Client).LockRetention, &adminv1.LockRetentionRequest{Group: change.Group, Period: change.To, DryRun: true})
-		if err != nil {
-			lines = append(lines, fmt.Sprintf("This asks to lock %s for %s, but: %s", change.Group, change.To, errtext.Describe(err)))
-			continue
-		}
-		lines = append(lines, fmt.Sprintf("This locks %s for %s. It takes %s now and will need about %s more; the nodes have %s free.",
-			change.Group, change.To, iec(r.Cost.GetStoredBytes()), iec(r.Cost.GetNeedsBytes()), iec(r.Cost.GetFreeBytes())))
-	}
-	return lines
 }
 
 func lockSpan(d *durationpb.Duration) string { return timeline.FormatSpan(d.AsDuration()) }

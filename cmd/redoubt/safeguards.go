@@ -67,30 +67,3 @@ change needs the agreement of two approvers. The command prints the settings tha
 	c.MarkFlagsMutuallyExclusive("delay", "approvers-lost")
 	return c
 }
-
-// undoNote says whether a deletion that the operator is about to confirm can be undone.
-func (a *app) undoNote(c *cobra.Command) string {
-	if waitsForDelay[commandName(c)] {
-		// A host answers with an error, and deletes at once.
-		s, _ := ask(c.Context(), a, (*admin.Client).GetSafeguards, &adminv1.GetSafeguardsRequest{})
-		if d := s.GetDelay().AsDuration(); d > 0 {
-			return "Recovery points and branches are deleted only after " + timeline.FormatSpan(d) + "; until then you can undo this."
-		}
-	}
-	if skip, _ := c.Flags().GetBool("skip-delay"); skip {
-		return "Once two approvers have agreed to skip its delay, this request runs and cannot be undone."
-	}
-	if c.Name() == "approve" {
-		return "You are about to approve this request."
-	}
-	if name := commandName(c); name == "rollback" || name == "failover change" {
-		return "The replaced data is kept as a branch."
-	}
-	if name := commandName(c); name == "failover planned" || name == "failback" {
-		return "The clients stay disconnected."
-	}
-	return "This cannot be undone."
-}
-
-var waitsForDelay = map[string]bool{"group unprotect": true, "retention set": true, "retention unpin": true, "branch remove": true,
-	"policy put": true, "policy remove": true, "policy accept": true, "host label": true}

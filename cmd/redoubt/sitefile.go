@@ -53,10 +53,10 @@ of hosts, retention, locks and archive settings. In place of each secret, it nam
 
 type siteApply struct {
 	*app
-	options     sitesettings.Options
-	dryRun, yes bool
-	name        string
-	file        *sitesettings.File
+	options sitesettings.Options
+	dryRun  bool
+	name    string
+	file    *sitesettings.File
 }
 
 func siteApplyCommand(a *app) *cobra.Command {
@@ -75,7 +75,6 @@ or for its group to be protected. All other changes are then in force, and you c
 	f.BoolVar(&s.dryRun, "dry-run", false, "only print the differences")
 	f.BoolVar(&s.options.Prune, "prune", false, `also remove what the file's sections do not list; the file must end with the line "..."`)
 	f.BoolVar(&s.options.Shorten, "shorten", false, "also apply settings that shorten the retention of existing groups")
-	f.BoolVar(&s.yes, "yes", false, yesUsage)
 	return c
 }
 
@@ -98,6 +97,8 @@ type appliedSetting struct {
 	Diff    []string            `json:"diff,omitempty"`
 	Request string              `json:"request,omitempty"`
 	Message string              `json:"message,omitempty"`
+
+	Consequences []string `json:"consequences,omitempty"` // in a dry run
 }
 
 type appliedFile struct {
@@ -124,11 +125,15 @@ func (s *siteApply) run(c *cobra.Command, args []string) error {
 	}
 	out := s.preview(steps)
 	var failure error
-	if !s.dryRun {
-		if !s.yes && s.interactive() {
-			if err := s.confirm(c.Context(), notices(s.losses(steps)...)); err != nil {
-				return err
+	if s.dryRun {
+		for i, step := range steps {
+			for _, loss := range s.stepConsequences(c.Context(), step) {
+				out.Settings[i].Consequences = append(out.Settings[i].Consequences, loss.Text)
 			}
+		}
+	} else {
+		if err := s.confirmSteps(c.Context(), steps, s.removals(steps)); err != nil {
+			return err
 		}
 		s.asked = true
 		failure = s.apply(c.Context(), steps, pending, &out)
@@ -231,18 +236,39 @@ func (s *siteApply) preview(steps []sitesettings.Step) appliedFile {
 	return out
 }
 
-// losses lists the changes if one of them may delete something or cannot be undone.
-func (s *siteApply) losses(steps []sitesettings.Step) (lines []string) {
-	ask := s.options.Prune || s.options.Shorten
+// removals lists the settings that --prune removes, so that a terminal shows them first.
+func (s *siteApply) removals(steps []sitesettings.Step) (texts []string) {
 	for _, step := range steps {
-		if step.Action != sitesettings.None && !step.Deferred {
-			lines, ask = append(lines, fmt.Sprintf("%s %s", step.Action, step.Setting)), ask || step.Locks
+		if step.Action == sitesettings.Remove && !step.Deferred {
+			texts = append(texts, "this removes the setting: "+step.Setting)
 		}
 	}
-	if !ask {
+	return texts
+}
+
+// confirmSteps asks once about the consequences of all steps, so that a refusal changes nothing.
+// A terminal also shows the remarks.
+func (a *app) confirmSteps(ctx context.Context, steps []sitesettings.Step, remarks []string) error {
+	if a.consent.yes {
 		return nil
 	}
-	return lines
+	list := notices(remarks...)
+	for _, step := range steps {
+		list = append(list, a.stepConsequences(ctx, step)...)
+	}
+	return a.confirm(ctx, list)
+}
+
+// stepConsequences asks the daemon what a step would destroy.
+func (a *app) stepConsequences(ctx context.Context, step sitesettings.Step) []*adminv1.Consequence {
+	if step.Call == nil || step.Action == sitesettings.None || step.Err != nil {
+		return nil
+	}
+	r, _ := a.previewCall(ctx, step.Call) // The step may need an earlier one. The daemon checks it again when it is applied.
+	for _, c := range r.GetConsequences() {
+		c.NeedsAcceptance = c.NeedsAcceptance && !step.Accepted
+	}
+	return r.GetConsequences()
 }
 
 // apply stops at the first failure, because later steps may rely on it. A request counts as a change
@@ -320,7 +346,7 @@ func describeHeld(r *adminv1.HeldRequest) string {
 func (a *app) runStep(ctx context.Context, s sitesettings.Step) (held *adminv1.HeldRequest, warnings []string, _ error) {
 	ctx, cancel := within(ctx, a.timeout)
 	defer cancel()
-	response, err := s.Apply(ctx)
+	response, err := s.Apply(a.accepting(ctx))
 	if r, ok := response.(interface{ GetWarnings() []string }); ok {
 		warnings = stepWarnings(s, r.GetWarnings())
 	}
@@ -354,6 +380,9 @@ func (f *appliedFile) print(w io.Writer) {
 		fmt.Fprintf(w, "%s: %s %s\n", s.Result, s.Action, oneLine(s.Setting))
 		for _, line := range s.Diff {
 			fmt.Fprintln(w, "    "+oneLine(line))
+		}
+		for _, text := range s.Consequences {
+			fmt.Fprintln(w, "    ! "+oneLine(text))
 		}
 		if s.Message != "" {
 			fmt.Fprintln(w, "    "+oneLine(s.Message))

@@ -61,10 +61,6 @@ func closeSuspicionCommand(a *app, falseAlarm bool, name, short, long string) *c
 	}
 }
 
-func dismissLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
-	return unpinLoss(a, c, []string{args[0], "suspicion-" + args[1]})
-}
-
 func printSuspicions(w io.Writer, all []*adminv1.Suspicion) {
 	if len(all) == 0 {
 		return

@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
@@ -139,7 +141,7 @@ func (f *moveFlags) declare(c *cobra.Command) {
 	c.Flags().StringVar(&f.limit, "limit", "", "copy at most `SIZE` per second, such as 100MiB")
 	c.Flags().BoolVar(&f.DryRun, "dry-run", false, "only show which disks would move where, and the space needed")
 	c.Flags().BoolVar(&f.cancel, "cancel", false, "cancel an unfinished move, and delete the images that it created")
-	c.Flags().BoolVar(&f.deleteOriginals, "delete-originals", false, "delete the old images that the VM's disks were moved from, by this command or an earlier one")
+	c.Flags().BoolVar(&f.deleteOriginals, "delete-originals", false, "delete the old images that the VM's disks were moved from, by this command or an earlier one; it asks first, or needs --yes")
 	c.Flags().BoolVar(&f.ForgetOriginals, "forget-originals", false, "keep the old images, but stop tracking them, and allow VMs that use them to start")
 	c.MarkFlagsMutuallyExclusive("to", "volume-group")
 	c.MarkFlagsMutuallyExclusive("dry-run", "cancel", "delete-originals", "forget-originals")
@@ -209,7 +211,7 @@ func (a *app) moveMachine(c *cobra.Command, name string, f moveFlags, do func(*m
 		case err != nil:
 			return err
 		case f.deleteOriginals:
-			return h.DeleteOriginals(ctx, name)
+			return h.DeleteOriginals(ctx, name, func(paths []string) error { return a.confirm(ctx, deletedOriginals(paths)) })
 		case f.ForgetOriginals:
 			return h.ForgetOriginals(ctx, name)
 		}
@@ -218,4 +220,11 @@ func (a *app) moveMachine(c *cobra.Command, name string, f moveFlags, do func(*m
 		return err
 	}
 	return a.showVM(context.WithoutCancel(ctx), name)
+}
+
+// deletedOriginals describes the deletion of a VM's old images. The command deletes them itself, so
+// no rule of the daemon covers it.
+func deletedOriginals(paths []string) []*adminv1.Consequence {
+	return []*adminv1.Consequence{{Kind: admin.KindIrreversible, NeedsAcceptance: true, Count: uint64(len(paths)),
+		Text: "the old images would be deleted: " + strings.Join(paths, ", ")}}
 }

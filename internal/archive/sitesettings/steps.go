@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
@@ -45,9 +47,13 @@ type Step struct {
 	Foreseen       []string // warnings for a dry run, which the response of Apply has too
 	Err            error    // why it cannot be applied now
 	Deferred       bool     // Err only says that its group does not exist yet
-	Locks          bool     // it locks recovery points, which cannot be undone after the grace period
 	Needs          []string // earlier settings that must be in force first
 	Apply          func(context.Context) (response any, _ error)
+
+	// Call is the request that Apply sends, if the daemon assesses what that would destroy.
+	Call proto.Message
+	// Accepted says that Apply accepts those consequences, because Options.Shorten does.
+	Accepted bool
 }
 
 // Blocked returns an error if the step needs one of the settings that are not in force yet.

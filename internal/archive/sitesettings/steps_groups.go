@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/timeline"
@@ -64,7 +65,14 @@ func (p *planner) retention(ctx context.Context) {
 		if now.GetChosen() {
 			has = groupText{Retention: &now.Policy}
 		}
-		s := p.add(settingRetention+group, want, has, groupText{Retention: &want}, call(p.site.client.SetRetention, &adminv1.SetRetentionRequest{Group: group, Policy: want}))
+		q := &adminv1.SetRetentionRequest{Group: group, Policy: want}
+		s := p.add(settingRetention+group, want, has, groupText{Retention: &want}, func(ctx context.Context) (any, error) {
+			if p.Shorten {
+				ctx = admin.Accepting(ctx, admin.KindIrreversible)
+			}
+			return p.site.client.SetRetention(ctx, q)
+		})
+		s.Call, s.Accepted = q, p.Shorten
 		from, _ := timeline.ParsePolicy(now.GetPolicy())
 		to, _ := timeline.ParsePolicy(want) // SetRetention validates it.
 		if s.setGroupError(err); err == nil && !p.Shorten && policy.Shortens(from, to) {
@@ -85,9 +93,10 @@ func (p *planner) locks(ctx context.Context) {
 		if period > 0 {
 			has = groupText{Lock: &period}
 		}
-		s := p.add(settingLock+group, want.String(), has, groupText{Lock: new(max(want, period))}, call(c.LockRetention, &adminv1.LockRetentionRequest{Group: group, Period: want.String()}))
+		q := &adminv1.LockRetentionRequest{Group: group, Period: want.String()}
+		s := p.add(settingLock+group, want.String(), has, groupText{Lock: new(max(want, period))}, call(c.LockRetention, q))
 		s.setGroupError(err)
-		s.Locks, s.Needs = true, []string{settingLocks} // Otherwise it would get the old grace period.
+		s.Call, s.Needs = q, []string{settingLocks} // Otherwise it would get the old grace period.
 		switch {
 		case period > want:
 			s.Warnings = append(s.Warnings, fmt.Sprintf("the group stays locked for %s, because a lock can only grow", period))

@@ -60,8 +60,9 @@ func (p *planner) labels(ctx context.Context) {
 	add := func(host, name string, want policy.Labels) *Step {
 		has := p.site.Labels[name]
 		after, remove := p.edited(has, want)
-		s := p.add(settingLabels+host, want.String(), has, after, call(c.LabelHost, &adminv1.LabelHostRequest{Name: host, Set: want, Remove: remove, Shorten: p.Shorten}))
-		s.Err = cmp.Or(err, config.CheckLabels("labels", after))
+		q := &adminv1.LabelHostRequest{Name: host, Set: want, Remove: remove, Shorten: p.Shorten}
+		s := p.add(settingLabels+host, want.String(), has, after, call(c.LabelHost, q))
+		s.Call, s.Err = q, cmp.Or(err, config.CheckLabels("labels", after))
 		p.checkPolicyEdit(ctx, s, &adminv1.PolicyEdit{Label: &adminv1.LabelHostRequest{Name: name, Set: want, Remove: remove}})
 		return s
 	}
@@ -112,14 +113,16 @@ func (p *planner) policies(ctx context.Context) {
 		q := &adminv1.PutPolicyRequest{Text: text, Shorten: p.Shorten}
 		s := p.add(settingPolicy+name, string(text), find(has, name), t, call(c.PutPolicy, q))
 		_, err := policy.Parse(text)
-		s.Err = cmp.Or(err, tooMany(s, &count, store.MaxPolicies, "policies"))
+		s.Call, s.Err = q, cmp.Or(err, tooMany(s, &count, store.MaxPolicies, "policies"))
 		p.checkPolicyEdit(ctx, s, &adminv1.PolicyEdit{Put: q})
 	}
 	unwanted := pruned(p.Options, has, byName(p.want.Policies, namedTree))
 	for _, text := range slices.Backward(p.site.Policies) {
 		if name, t := namedTree(text); slices.Contains(unwanted, name) {
 			q := &adminv1.DeletePolicyRequest{Name: name, Shorten: p.Shorten}
-			p.checkPolicyEdit(ctx, p.add(settingPolicy+name, "", t, nil, call(c.DeletePolicy, q)), &adminv1.PolicyEdit{Delete: q})
+			s := p.add(settingPolicy+name, "", t, nil, call(c.DeletePolicy, q))
+			s.Call = q
+			p.checkPolicyEdit(ctx, s, &adminv1.PolicyEdit{Delete: q})
 		}
 	}
 }
@@ -128,7 +131,9 @@ func (p *planner) plans(ctx context.Context) {
 	c, has := p.site.client, byName(p.site.Plans, namedTree)
 	count := len(has)
 	for _, name := range pruned(p.Options, has, byName(p.want.Plans, namedTree)) {
-		s := p.add(settingPlan+name, "", has[name], nil, call(c.DeletePlan, &adminv1.DeletePlanRequest{Name: name}))
+		q := &adminv1.DeletePlanRequest{Name: name}
+		s := p.add(settingPlan+name, "", has[name], nil, call(c.DeletePlan, q))
+		s.Call = q
 		r, err := c.GetPlan(ctx, &adminv1.GetPlanRequest{Name: name})
 		s.Err, count = err, count-1
 		for _, run := range r.GetPlan().GetRuns() {

@@ -132,7 +132,7 @@ func checkContent(disks []Disk, w *groupspec.Waiting, how Adoption) error {
 			Err: fmt.Errorf("the group has no committed failover, so adopting it now would make these disks the group's current data; the secondary site's data would not be copied to them: %w", redoubt.ErrState)}
 	}
 	for _, d := range disks {
-		why, err := whyNotEmpty(d.Path)
+		why, err := WhyNotEmpty(d.Path, 0, redoubt.MaxDiskSize)
 		switch {
 		case err != nil:
 			return &redoubt.Error{Op: "read", Object: d.Path, Err: err}
@@ -153,21 +153,25 @@ func checkContent(disks []Disk, w *groupspec.Waiting, how Adoption) error {
 // maxEmptyScan is how many bytes of zeros are read before a disk counts as too large to check.
 const maxEmptyScan = 256 << 20
 
-// whyNotEmpty returns "" if the file or device is known to hold only zeros.
-func whyNotEmpty(path string) (string, error) {
+// WhyNotEmpty returns "" if the file or device is known to hold only zeros between two offsets.
+// Otherwise it returns a predicate, such as "holds data".
+func WhyNotEmpty(path string, from, to int64) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
 	buf, zeros := make([]byte, 1<<20), make([]byte, 1<<20)
-	for at, scanned := int64(0), 0; scanned <= maxEmptyScan; {
+	for at, scanned := from, 0; scanned <= maxEmptyScan; {
 		if data, err := f.Seek(at, unix.SEEK_DATA); errors.Is(err, unix.ENXIO) {
 			return "", nil
 		} else if err == nil { // a device reports no holes, and is read
 			at = data
 		}
-		n, err := f.ReadAt(buf, at)
+		if at >= to {
+			return "", nil
+		}
+		n, err := f.ReadAt(buf[:min(int64(len(buf)), to-at)], at)
 		switch {
 		case !bytes.Equal(buf[:n], zeros[:n]):
 			return "holds data", nil

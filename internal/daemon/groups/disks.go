@@ -14,7 +14,7 @@ import (
 )
 
 // RemoveDisk is source.Group.RemoveDisk. forgotten says that no file is left to edit.
-func (r *Registry) RemoveDisk(ctx context.Context, group, name string) (d redoubt.Disk, forgotten bool, err error) {
+func (r *Registry) RemoveDisk(ctx context.Context, group, name string, mayDisconnect func() error) (d redoubt.Disk, forgotten bool, err error) {
 	if err := r.vetRemoval(ctx, group, name); err != nil {
 		return d, false, err
 	}
@@ -27,11 +27,17 @@ func (r *Registry) RemoveDisk(ctx context.Context, group, name string) (d redoub
 	if err != nil {
 		return d, false, err
 	}
-	if d, err = g.RemoveDisk(ctx, name); err != nil {
+	if d, err = g.RemoveDisk(ctx, name, mayDisconnect); err != nil {
 		return d, false, err
 	}
 	rec, _ := r.find(group)
 	return d, !rec.inFile, r.dropRemoved(group)
+}
+
+// CanRemoveDisk reports whether the group and its VM allow RemoveDisk now.
+func (r *Registry) CanRemoveDisk(ctx context.Context, group, name string) bool {
+	g, err := r.served(group)
+	return err == nil && g.CanRemoveDisk(name) && r.vetRemoval(ctx, group, name) == nil
 }
 
 type removalVetter interface {
@@ -66,6 +72,13 @@ func (s Spec) disksOf(g *source.Group) []Disk {
 	return slices.DeleteFunc(slices.Clone(s.Disks), func(d Disk) bool {
 		return !slices.ContainsFunc(g.Disks(), func(k redoubt.Disk) bool { return k.Name == d.Name })
 	})
+}
+
+// GroupFor returns the group that Protect means if it is given no name.
+func (r *Registry) GroupFor(disks []Disk) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.groupFor(disks)
 }
 
 // groupFor names the group for disks of which nobody says where they belong. The host's

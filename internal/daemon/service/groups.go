@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/effect"
@@ -155,11 +156,24 @@ func (s *groups) RemoveDisk(ctx context.Context, r *adminv1.RemoveDiskRequest) (
 		warnings = append(warnings, "the image of disk "+r.GetDisk()+" may not hold what its clients wrote: it was changed outside Redoubt, or differs from the secondary site. "+
 			"Compare it with an earlier recovery point before you use it or add it again")
 	}
-	d, forgotten, err := s.node.Groups.RemoveDisk(ctx, r.GetGroup(), r.GetDisk())
+	d, forgotten, err := s.node.Groups.RemoveDisk(ctx, r.GetGroup(), r.GetDisk(), func() error { return s.mayDisconnect(ctx, r) })
 	if err != nil {
 		return nil, err
 	}
 	return &adminv1.RemoveDiskResponse{Id: uint32(d.ID), Size: d.Size, Forgotten: forgotten, Warnings: warnings}, nil
+}
+
+// mayDisconnect checks once more when a disk is removed, because clients may have connected since the call began.
+func (s *groups) mayDisconnect(ctx context.Context, r *adminv1.RemoveDiskRequest) error {
+	const op = "remove a disk from"
+	if r.GetHost() != "" {
+		return siteRequest{s.node, op, r.GetGroup()}.hasClients(r.GetDisk())
+	}
+	g, err := s.source.Group(redoubt.GroupID(r.GetGroup()))
+	if err != nil {
+		return err
+	}
+	return admin.RequireAccepted(ctx, op, r.GetGroup(), []*adminv1.Consequence{s.node.disconnected(g, r.GetGroup(), r.GetDisk())})
 }
 
 // explainForget says which of its causes a refusal of group forget has. The catalog's own text

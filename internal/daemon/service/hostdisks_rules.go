@@ -116,13 +116,17 @@ func (q siteRequest) mayDelete(force bool) error {
 	return q.mayChangeDisks()
 }
 
-// mayRemove refuses to disconnect the clients of a disk, which a removal on the host does.
+// mayRemove refuses to disconnect the clients of a disk, which only a removal on the host can accept.
 func (q siteRequest) mayRemove(host Source, disk string) error {
 	if err := q.mayChangeDisks(); err != nil {
 		return err
 	}
 	if g := protectedHere(host, redoubt.GroupID(q.group)); g != nil && g.Status().Clients[disk] > 0 {
-		return q.refuse(redoubt.ErrState, "clients are connected to disk "+disk, "on "+q.node.Name+", stop the clients, or unmount the disk and run redoubt disk detach")
+		return q.hasClients(disk)
 	}
 	return nil
+}
+
+func (q siteRequest) hasClients(disk string) error {
+	return q.refuse(redoubt.ErrState, "clients are connected to disk "+disk, "on "+q.node.Name+", stop the clients, or unmount the disk and run redoubt disk detach")
 }

@@ -17,6 +17,17 @@ func (s *nodes) losesWrites(ctx context.Context, op string, id redoubt.NodeID, a
 	if err := s.target.Node.Barrier(ctx); err != nil {
 		return err
 	}
+	why, remedy := s.soleWrites(id)
+	if why == "" {
+		return nil
+	}
+	return &redoubt.Error{Op: op, Object: string(id), Err: fmt.Errorf("%s: %w", why, redoubt.ErrState),
+		Hint: remedy + ". If the node is lost for good, give up these writes with: " + accept}
+}
+
+// soleWrites says which writes only a dead node may have, and how to save them. Both results are
+// empty if there are none.
+func (s *nodes) soleWrites(id redoubt.NodeID) (why, remedy string) {
 	var lastContact time.Time
 	dead := false
 	for _, n := range s.target.Node.Status().Nodes {
@@ -25,15 +36,11 @@ func (s *nodes) losesWrites(ctx context.Context, op string, id redoubt.NodeID, a
 		}
 	}
 	if !dead {
-		return nil
-	}
-	refuse := func(first, format string, args ...any) error {
-		return &redoubt.Error{Op: op, Object: string(id), Err: fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), redoubt.ErrState),
-			Hint: first + ". If the node is lost for good, give up these writes with: " + accept}
+		return "", ""
 	}
 	for _, u := range s.target.Exports.Unstored() {
 		if u.Node == id {
-			return refuse("start the node again and export the branch", "the node has the only copy of writes to %s, in branch %s", u.Group, u.ID)
+			return fmt.Sprintf("the node has the only copy of writes to %s, in branch %s", u.Group, u.ID), "start the node again and export the branch"
 		}
 	}
 	c := s.target.Node.Catalog()
@@ -41,13 +48,13 @@ func (s *nodes) losesWrites(ctx context.Context, op string, id redoubt.NodeID, a
 		movedTo := func(e redoubt.Epoch) redoubt.NodeID { return servingIn(c, g, e).LastChange().To }
 		switch {
 		case g.Writer == catalog.TargetWriter(id):
-			return refuse("start the node again if you can", "the node serves the failed-over disks of group %s, and may have the only copy of their last writes", g.ID)
+			return fmt.Sprintf("the node serves the failed-over disks of group %s, and may have the only copy of their last writes", g.ID), "start the node again if you can"
 		case replacedWhileDown(c.Jobs(g.ID), movedTo, id, lastContact):
-			return refuse("start the node again if you can, so that it saves them as a branch",
-				"the node served the failed-over disks of group %s when it went down, and may have the only copy of their last writes", g.ID)
+			return fmt.Sprintf("the node served the failed-over disks of group %s when it went down, and may have the only copy of their last writes", g.ID),
+				"start the node again if you can, so that it saves them as a branch"
 		}
 	}
-	return nil
+	return "", ""
 }
 
 // replacedWhileDown reports whether one of a group's jobs took the production disks away from the

@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
+	"github.com/redoubt-dr/redoubt/target/export"
 )
 
 // This file delays the deletion of a group's recovery points and branches.
@@ -159,14 +160,10 @@ func stillHasGroups(s *Service, r *requests.Request) bool {
 
 func guardDropBranch(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
 	q := c.request.(*adminv1.DropBranchRequest)
-	_, ours := c.catalog().Group(redoubt.GroupID(q.GetGroup()))
-	ofOtherSite := !ours && c.router.protects(q.GetGroup())
-	for _, u := range c.site.Exports.Unstored() {
-		if u.ID == q.GetId() && u.Unflushed { // A power cut could have lost these writes too. Approvals still apply.
-			c.rules.Delay = 0
-		}
+	if c.site.unflushedBranch(q.GetId()) { // Approvals still apply.
+		c.rules.Delay = 0
 	}
-	if !c.rules.On() || ofOtherSite || c.forwardedByExecutor(ctx) {
+	if !c.rules.On() || !c.guardsBranchesOf(q.GetGroup()) || c.forwardedByExecutor(ctx) {
 		return c.next(ctx)
 	}
 	branch, err := c.droppable(ctx, q)
@@ -178,9 +175,25 @@ func guardDropBranch(ctx context.Context, c *guardedCall) (connect.AnyResponse, 
 	}, connect.NewResponse(&adminv1.DropBranchResponse{Dropped: branch}))
 }
 
+// guardsBranchesOf reports whether the site's safeguards apply to the branches of a group at this
+// daemon. They do not at a host, even if it is also a node of another site.
+func (s *Service) guardsBranchesOf(group string) bool {
+	if s.router.target == nil {
+		return false
+	}
+	_, ours := s.router.target.Node.Catalog().Group(redoubt.GroupID(group))
+	return ours || !s.router.protects(group)
+}
+
+// unflushedBranch reports whether a branch has only writes that a power cut could have lost too.
+// The deletion of such a branch is not delayed.
+func (t *Target) unflushedBranch(id string) bool {
+	return slices.ContainsFunc(t.Exports.Unstored(), func(u *export.Unstored) bool { return u.ID == id && u.Unflushed })
+}
+
 // droppable returns the branch that a call would drop.
-func (c *guardedCall) droppable(ctx context.Context, q *adminv1.DropBranchRequest) (*adminv1.Branch, error) {
-	list, err := c.ListBranches(ctx, &adminv1.ListBranchesRequest{Group: q.GetGroup()})
+func (s *branches) droppable(ctx context.Context, q *adminv1.DropBranchRequest) (*adminv1.Branch, error) {
+	list, err := s.ListBranches(ctx, &adminv1.ListBranchesRequest{Group: q.GetGroup()})
 	if err != nil {
 		return nil, err
 	}

@@ -49,7 +49,7 @@ var table = map[string]Call{
 	"HoldPoint":     {By: node, Op: "hold a recovery point of", Rights: keepersToo, Loss: DestroysNothing, Safeguard: Harmless, Command: "retention hold"},
 	"AcceptLoss": {By: node, Op: "give up the unreadable recovery points of group", Loss: DestroysNothing, Safeguard: NeedsApproval, Command: "retention accept-loss",
 		Summary: "give up the unreadable recovery points of group %s"},
-	"ConfirmClock": {By: node, Op: "confirm that the clocks are correct before deleting expired recovery points of group", Rights: confirmsClock, Loss: DestroysNothing, Safeguard: NeedsApproval, Command: "retention confirm",
+	"ConfirmClock": {By: node, Op: "confirm that the clocks are correct before deleting expired recovery points of group", Rights: confirmsClock, Loss: Assessed, Safeguard: NeedsApproval, Command: "retention confirm",
 		Summary: "confirm the clock of group %s, which lets its recovery points and holds expire"},
 
 	"LockRetention":   {By: node, Op: "lock the retention of", Loss: Assessed, Safeguard: Harmless, Command: "retention lock"},
@@ -96,14 +96,14 @@ var table = map[string]Call{
 	"DropBranch":     {By: groupHostOrNode, Op: "drop a branch of", Loss: Assessed, Safeguard: Delayed, Command: "branch remove"},
 	"StreamBranch":   {By: branchHolder, Op: "read a branch of", Loss: DestroysNothing, Safeguard: Harmless, Command: "export"},
 
-	"Verify": {By: verifier, Op: "verify group", Forward: forward(ToGroupHost, client.Verify), Quorum: QuorumOptional, Loss: DestroysNothing, Safeguard: Harmless, Command: "verify",
+	"Verify": {By: verifier, Op: "verify group", Forward: forward(ToGroupHost, client.Verify), Quorum: QuorumOptional, Loss: KeepsReplaced, Safeguard: Harmless, Command: "verify",
 		Variant: &Variant{When: namesPoint, By: node, Op: "verify a recovery point of"}},
 	"GetVerify": {By: verifier, Op: "verify group",
 		Variant: &Variant{When: namesPoint, By: node, Op: "verify a recovery point of"}},
 
 	"PauseGroup":   {By: anyDaemon, Loss: DestroysNothing, Safeguard: Harmless, Command: "group pause"},
 	"ResumeGroup":  {By: anyDaemon, Loss: DestroysNothing, Safeguard: Harmless, Command: "group resume"},
-	"ProtectGroup": {By: anyDaemon, Loss: DestroysNothing, Safeguard: Harmless, Command: "group protect"},
+	"ProtectGroup": {By: anyDaemon, Loss: KeepsReplaced, Safeguard: Harmless, Command: "group protect"},
 	"UnprotectGroup": {By: anyDaemon, Loss: Assessed, Safeguard: Delayed, Command: "group unprotect",
 		Variant: &Variant{When: deletesPoints, By: pointHolder, Op: "delete the recovery points of group"}},
 	"ForgetGroup": {By: node, Op: "forget group", Loss: Assessed, Safeguard: Delayed, Command: "group forget"},
@@ -113,7 +113,7 @@ var table = map[string]Call{
 		Variant: &Variant{When: namesHost, By: hostOrNode, Op: "remove a disk from", Forward: forward(ToNamedHost, client.RemoveDisk)}},
 
 	"ShareDisk":    {By: groupHostOrNode, Op: "share a disk of", Loss: DestroysNothing, Safeguard: NeedsApproval, Command: "disk share"},
-	"UnshareDisk":  {By: groupHostOrNode, Op: "stop sharing a disk of", Loss: DestroysNothing, Safeguard: Restricts, Command: "disk unshare"},
+	"UnshareDisk":  {By: groupHostOrNode, Op: "stop sharing a disk of", Loss: Assessed, Safeguard: Restricts, Command: "disk unshare"},
 	"CheckSharing": {By: node, Op: "check the iSCSI agent", Quorum: QuorumUnused},
 
 	"SetLink":    {By: node, Op: "set the bandwidth limit", Loss: DestroysNothing, Safeguard: Harmless, Object: "link", Command: "link set"},
@@ -123,9 +123,9 @@ var table = map[string]Call{
 	"ExportSeed": {By: host, Op: "export a seed of group", Loss: DestroysNothing, Safeguard: Harmless, Command: "seed export"},
 	"ImportSeed": {By: node, Op: "import the seed file (offline first copy) of group", Forward: forward(ToOwner, client.ImportSeed), Loss: DestroysNothing, Safeguard: Harmless, Command: "seed import"},
 
-	"CreateGroup": {By: host, Op: "create group", Loss: DestroysNothing, Safeguard: ActsOnHost, Command: "protect",
+	"CreateGroup": {By: host, Op: "create group", Loss: Assessed, Safeguard: ActsOnHost, Command: "protect",
 		Variant: &Variant{When: namesHost, By: hostOrNode, Op: "create group", Forward: forward(ToNamedHost, client.CreateGroup)}},
-	"ChangeGroup": {By: host, Op: "change group", Loss: DestroysNothing, Safeguard: ActsOnHost, Command: "group set",
+	"ChangeGroup": {By: host, Op: "change group", Loss: Assessed, Safeguard: ActsOnHost, Command: "group set",
 		Variant: &Variant{When: namesHost, By: hostOrNode, Op: "change group", Forward: forward(ToNamedHost, client.ChangeGroup)}},
 	"DeleteGroup": {By: host, Op: "delete group", Loss: Assessed, Safeguard: ActsOnHost, Command: "group remove",
 		Variant: &Variant{When: namesHost, By: hostOrNode, Op: "delete group", Forward: forward(ToNamedHost, client.DeleteGroup)}},
@@ -188,9 +188,9 @@ var table = map[string]Call{
 	"AddNode": {By: node, Op: "add node", Loss: DestroysNothing, Safeguard: NeedsApproval, Object: "node", Command: "node add",
 		Summary: "add the node %s"},
 	"DrainNode": {By: node, Op: "drain node", Loss: DestroysNothing, Safeguard: Harmless, Object: "node", Command: "node drain"},
-	"ReplaceNode": {By: node, Op: "replace node", Loss: DestroysNothing, Safeguard: NeedsApproval, Object: "node", Command: "node replace",
+	"ReplaceNode": {By: node, Op: "replace node", Loss: Assessed, Safeguard: NeedsApproval, Object: "node", Command: "node replace",
 		Summary: "replace and remove the node %s"},
-	"RemoveNode": {By: node, Op: "remove node", Loss: DestroysNothing, Safeguard: NeedsApproval, Object: "node", Command: "node remove",
+	"RemoveNode": {By: node, Op: "remove node", Loss: Assessed, Safeguard: NeedsApproval, Object: "node", Command: "node remove",
 		Summary: "remove the node %s"},
 	"Scrub": {By: node, Op: "scrub node", Forward: forward(ToNamedNode, client.Scrub), Quorum: QuorumUnused, Loss: DestroysNothing, Safeguard: Harmless, Object: "node", Command: "node scrub"},
 

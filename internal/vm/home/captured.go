@@ -27,7 +27,7 @@ import (
 type Groups interface {
 	CapturedVM(group string) (uuid string, exclude []string)
 	AddCapturedDisk(group, name string, size uint64) error
-	RemoveDisk(ctx context.Context, group, name string) (d redoubt.Disk, forgotten bool, err error)
+	RemoveDisk(ctx context.Context, group, name string, mayDisconnect func() error) (d redoubt.Disk, forgotten bool, err error)
 }
 
 // captureState is the part of a Reconciler that only snapshot capture uses.

@@ -77,7 +77,7 @@ func (k *Reconciler) followDisks(ctx context.Context, d *libvirt.Domain) {
 	go func() {
 		var err error
 		for _, target := range remove {
-			_, _, failed := k.host.Groups.RemoveDisk(ctx, string(k.id), target)
+			_, _, failed := k.host.Groups.RemoveDisk(ctx, string(k.id), target, nil)
 			err = errors.Join(err, failed)
 		}
 		for _, target := range add {

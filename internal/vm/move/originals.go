@@ -93,9 +93,52 @@ func (h *Host) ForgetOriginals(ctx context.Context, name string) error {
 	})
 }
 
-// DeleteOriginals deletes the images that a machine has left. It warns of those that it spares:
-// devices, and files that were changed since or that something on this host needs.
-func (h *Host) DeleteOriginals(ctx context.Context, name string) error {
+// DeleteOriginals deletes the images that a machine has left, unless confirm returns an error for
+// their paths. It warns of those that it spares: devices, and files that were changed since or that
+// something on this host needs.
+func (h *Host) DeleteOriginals(ctx context.Context, name string, confirm func(paths []string) error) error {
+	var paths []string
+	err := h.withOriginals(ctx, name, func(v *lockedVM, needed map[string]string) error {
+		for _, o := range v.Originals {
+			if o.checkDeletable(needed) == nil {
+				paths = append(paths, o.Path)
+			}
+		}
+		return nil
+	})
+	if err == nil && len(paths) > 0 {
+		err = confirm(paths) // The machine is not locked while a person thinks.
+	}
+	if err != nil {
+		return err
+	}
+	return h.withOriginals(ctx, name, func(v *lockedVM, needed map[string]string) error {
+		v.Originals = slices.DeleteFunc(v.Originals, func(o original) bool {
+			err := o.checkDeletable(needed)
+			switch {
+			case errors.Is(err, fs.ErrNotExist):
+				return true
+			case err != nil:
+			case slices.Contains(paths, o.Path):
+				err = image{Path: o.Path}.remove(ctx)
+			default:
+				err = errors.New("its deletion was not confirmed")
+			}
+			if err != nil {
+				v.report.Warn(fmt.Sprintf("%s was not deleted: %v", o.Path, err))
+				return false
+			}
+			effect.Note(ctx, true)
+			v.report.Say("deleted %s", o.Path)
+			return true
+		})
+		return v.save()
+	})
+}
+
+// withOriginals calls do with the result of neededFiles, if the machine has originals and all its
+// current images.
+func (h *Host) withOriginals(ctx context.Context, name string, do func(v *lockedVM, needed map[string]string) error) error {
 	return h.with(ctx, name, func(v *lockedVM, d *libvirt.Domain) error {
 		if len(v.Originals) == 0 {
 			return nil
@@ -107,22 +150,7 @@ func (h *Host) DeleteOriginals(ctx context.Context, name string) error {
 		if err != nil {
 			return err
 		}
-		v.Originals = slices.DeleteFunc(v.Originals, func(o original) bool {
-			err := o.checkDeletable(needed)
-			if errors.Is(err, fs.ErrNotExist) {
-				return true
-			} else if err == nil {
-				err = image{Path: o.Path}.remove(ctx)
-			}
-			if err != nil {
-				v.report.Warn(fmt.Sprintf("%s was not deleted: %v", o.Path, err))
-				return false
-			}
-			effect.Note(ctx, true)
-			v.report.Say("deleted %s", o.Path)
-			return true
-		})
-		return v.save()
+		return do(v, needed)
 	})
 }
 

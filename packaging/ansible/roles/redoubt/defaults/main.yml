@@ -6,6 +6,7 @@ redoubt_site_name: ""
 redoubt_site_file: ""
 redoubt_site_secrets: {}
 redoubt_apply_flags: []
+redoubt_accept_loss: false
 
 # For each machine.
 redoubt_package_file: ""

@@ -6,7 +6,7 @@
   vars:
     redoubt_command: site apply
     redoubt_args: >-
-      {{ (['--dry-run'] if ansible_check_mode else []) + redoubt_apply_flags
+      {{ (['--dry-run'] if ansible_check_mode else []) + redoubt_apply_flags + (['--yes'] if redoubt_accept_loss | bool else [])
       + [redoubt_directory.path ~ '/' ~ redoubt_site_file | basename] }}
     redoubt_on: "{{ redoubt_site_node }}"
     redoubt_read_only: "{{ ansible_check_mode }}"

@@ -46,7 +46,7 @@
   vars:
     redoubt_command: protect
     redoubt_args: >-
-      {{ ['--group=' ~ redoubt_group.name]
+      {{ ['--group=' ~ redoubt_group.name] + (['--yes'] if redoubt_accept_loss | bool else [])
       + (redoubt_group.labels | default({})).items() | map('join', '=') | map('regex_replace', '^', '--label=') | list
       + (redoubt_group.settings | default({})).items() | map('join', '=') | map('regex_replace', '^', '--set=') | list
       + ['--'] + redoubt_group.disks }}
