@@ -12,6 +12,9 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
+// acceptable lists the kinds of consequences that a plan can accept, as package admin names them.
+var acceptable = []string{"clients", "writes", "irreversible"}
+
 // checker collects what is wrong with a plan.
 type checker struct {
 	p *Plan
@@ -39,6 +42,11 @@ func (k *checker) plan() {
 	k.text("description", p.Description)
 	k.optionalName("node", "node", p.Node)
 	k.kinds("unattended", p.Unattended)
+	for i, kind := range p.Accept {
+		if !slices.Contains(acceptable, kind) {
+			k.Add(fmt.Sprintf("accept[%d]", i), fmt.Sprintf("%q is not a kind of consequence", kind), "the kinds are "+strings.Join(acceptable, ", "))
+		}
+	}
 	if len(p.Stages) == 0 || len(p.Stages) > maxStages {
 		k.Add("stages", fmt.Sprintf("the plan has %d stages", len(p.Stages)), fmt.Sprintf("a plan needs 1 to %d stages", maxStages))
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/operation"
 )
 
-// Options are what a Driver needs. All but Logger, Now, Lease and Look are required.
+// Options are what a Driver needs. All but Logger, Now, Lease, Look and BeforeStart are required.
 type Options struct {
 	ID      redoubt.NodeID
 	Cluster Cluster
@@ -25,6 +25,8 @@ type Options struct {
 	Lease time.Duration
 	// Look is how often runs are looked at beside every change of the catalog. Default 1 s.
 	Look time.Duration
+	// BeforeStart is called with the context of Start before a run is recorded. Its error prevents the run.
+	BeforeStart func(context.Context, catalog.StartRun) error
 }
 
 // Driver carries out the runs that this node holds, and takes over those of
@@ -81,6 +83,11 @@ func (d *Driver) Start(ctx context.Context, name string, kind catalog.RunKind, d
 		c := catalog.StartRun{Plan: name, Version: rp.Version, Number: rp.Runs + 1, Kind: kind, Direction: direction, Point: point, By: by, Holder: d.o.ID, Now: d.o.Now().UnixNano()}
 		for _, s := range p.Steps(kind, direction) {
 			c.Steps = append(c.Steps, catalog.NewStep{Key: s.Key, Type: s.Type})
+		}
+		if d.o.BeforeStart != nil {
+			if err := d.o.BeforeStart(ctx, c); err != nil {
+				return catalog.Run{}, err
+			}
 		}
 		d.runs.Hold(catalog.RunID(name, c.Number))
 		if _, err = d.o.Cluster.Propose(ctx, c); err == nil {

@@ -14,6 +14,7 @@ type Plan struct {
 	Description string            `yaml:"description"`
 	Node        string            `yaml:"node"`       // where groups are opened and scripts run that name no other
 	Unattended  []catalog.RunKind `yaml:"unattended"` // kinds of runs in which no operator is there to confirm
+	Accept      []string          `yaml:"accept"`     // kinds of consequences that its runs accept without being told
 	Stages      []Stage           `yaml:"stages"`
 }
 

@@ -117,6 +117,7 @@ func TestFaults(t *testing.T) {
 		{"limit", edit(t, "timeout: 1m", "timeout: 1ms"), `13:64: stages[0].post[0].timeout: 1ms is out of range (use a value from 1s to 24h0m0s)`},
 		{"no node", edit(t, "node: t1\n", ""), `is missing (name the node whose script directory has start.sh`},
 		{"unattended", edit(t, "node: t1\n", "node: t1\nunattended: [unplanned]\n"), `15:30: stages[0].post[1].confirm: the action waits for an operator, but the plan lists unplanned runs as unattended`},
+		{"accept", edit(t, "node: t1\n", "node: t1\naccept: [clients, all]\n"), `accept[1]: "all" is not a kind of consequence`},
 		{"cleanup waits", edit(t, "script: halt.sh", "confirm: sure?"), `stages[0].cleanup[0].confirm: a cleanup action may not ask an operator for confirmation`},
 		{"confirm with a node", edit(t, "confirm: \"does it work?\"", "confirm: x, node: t1"), `stages[0].post[1].node: applies only to scripts`},
 		{"script with operators", edit(t, "script: halt.sh", "script: halt.sh, operators: [ann]"), `operators: applies only to confirmations`},

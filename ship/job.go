@@ -14,6 +14,10 @@ type JobOrder struct {
 	ID    uint64 `json:"id"`
 	Step  string `json:"step"`  // "ship": get close behind; "quiesce": stop the writers; "resume": the job is over, let them go on and say so; any other: stay stopped
 	Limit int64  `json:"limit"` // nanoseconds after which a stopped source asks to cancel
+
+	// CheckClients makes the source refuse to stop its writers if it has a client that is not among Accepted.
+	CheckClients bool     `json:"check_clients,omitempty"`
+	Accepted     []string `json:"accepted,omitempty"`
 }
 
 // What a source says in a JobReport.

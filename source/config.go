@@ -61,6 +61,10 @@ type Config struct {
 	// It may be nil.
 	WithdrawShares func(redoubt.GroupID) (initiators []string, resume func())
 
+	// CheckClients returns an error if a group has a client that a planned failover has not accepted to
+	// cut off. It may be nil.
+	CheckClients func(ctx context.Context, id redoubt.GroupID, accepted []string) error
+
 	// Tenant makes the Tenant of a group that is about to be opened. It may be nil.
 	Tenant func(redoubt.GroupID, Premises) Tenant
 	// CaptureProgress returns the result of Group.CaptureProgress on the host from which a group has moved here. It may be nil.

@@ -122,6 +122,11 @@ func (k *servedKind) compare(a *attempt) (time.Duration, error) {
 func (k *servedKind) stop(ctx context.Context, o *ship.JobOrder) (*ship.JobReport, error) {
 	sp := k.group.stopper
 	k.syncAhead(ctx, time.Duration(o.Limit)/2)
+	if check := sp.host.CheckClients; o.CheckClients && check != nil {
+		if err := check(ctx, sp.cfg.Name, o.Accepted); err != nil {
+			return nil, err
+		}
+	}
 	thawHooks, err := sp.bookmarks.freeze(ctx, "planned-failover-"+strconv.FormatUint(o.ID, 10))
 	if err != nil {
 		return nil, err

@@ -258,3 +258,26 @@ func TestUnprotectedWhilePlanned(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A client that the job has not accepted is neither frozen nor stopped.
+func TestStopChecksTheClientsFirst(t *testing.T) {
+	cfg, log := stopHost(t, "")
+	cfg.CheckClients = func(_ context.Context, _ redoubt.GroupID, accepted []string) error {
+		if len(accepted) == 0 {
+			return redoubt.ErrState
+		}
+		return nil
+	}
+	_, g := openOne(t, cfg)
+	order := &ship.JobOrder{ID: 7, Limit: int64(time.Minute), CheckClients: true}
+	if _, err := g.kind.stop(t.Context(), order); !errors.Is(err, redoubt.ErrState) {
+		t.Fatalf("stop: %v", err)
+	}
+	if err := g.disks.Volumes()[0].Write(make([]byte, 4096), 0, false); err != nil || words(t, log) != "" {
+		t.Fatalf("after the refusal: write: %v; the hook was called with %q", err, words(t, log))
+	}
+	order.Accepted = []string{"clients-1"}
+	if _, err := g.kind.stop(t.Context(), order); err != nil {
+		t.Fatal(err)
+	}
+}

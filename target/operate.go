@@ -100,7 +100,11 @@ func jobOrder(c *catalog.Catalog, g *catalog.Group) *ship.JobOrder {
 	}
 	switch {
 	case j.Running() && g.State == catalog.StateFailingOver:
-		return &ship.JobOrder{ID: j.ID, Step: j.Step.String(), Limit: j.Limit}
+		order := &ship.JobOrder{ID: j.ID, Step: j.Step.String(), Limit: j.Limit}
+		if j.Step == catalog.StepQuiesce {
+			order.Accepted, order.CheckClients = AcceptedByJobs.Get(c, string(g.ID), j.Began)
+		}
+		return order
 	case j.State == catalog.JobCancelling:
 		return &ship.JobOrder{ID: j.ID, Step: catalog.StepResume.String()}
 	}

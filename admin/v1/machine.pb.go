@@ -43,8 +43,9 @@ type Machine struct {
 	StartFailed  bool   `protobuf:"varint,22,opt,name=start_failed,json=startFailed,proto3" json:"start_failed,omitempty"` // the VM is off, and problem says why it cannot start; only its host reports this
 	// What kind of problem it is: "half-merged", "stale-overlays" or "other". Only its host reports this.
 	ProblemKind   string `protobuf:"bytes,23,opt,name=problem_kind,json=problemKind,proto3" json:"problem_kind,omitempty"`
-	Server        bool   `protobuf:"varint,24,opt,name=server,proto3" json:"server,omitempty"`        // the machine is the protected host itself, and not one of its VMs
-	Hypervisor    string `protobuf:"bytes,25,opt,name=hypervisor,proto3" json:"hypervisor,omitempty"` // as in HostInventory
+	Server        bool   `protobuf:"varint,24,opt,name=server,proto3" json:"server,omitempty"`                        // the machine is the protected host itself, and not one of its VMs
+	Hypervisor    string `protobuf:"bytes,25,opt,name=hypervisor,proto3" json:"hypervisor,omitempty"`                 // as in HostInventory
+	BadBlocks     uint32 `protobuf:"varint,26,opt,name=bad_blocks,json=badBlocks,proto3" json:"bad_blocks,omitempty"` // of 4 KiB, that a server cannot read; only the server reports this
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -175,6 +176,13 @@ func (x *Machine) GetHypervisor() string {
 		return x.Hypervisor
 	}
 	return ""
+}
+
+func (x *Machine) GetBadBlocks() uint32 {
+	if x != nil {
+		return x.BadBlocks
+	}
+	return 0
 }
 
 // Capture describes the snapshots of a machine that keeps its own disks. The group's lag is the age
@@ -759,7 +767,7 @@ var File_admin_v1_machine_proto protoreflect.FileDescriptor
 
 const file_admin_v1_machine_proto_rawDesc = "" +
 	"\n" +
-	"\x16admin/v1/machine.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9b\x03\n" +
+	"\x16admin/v1/machine.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xba\x03\n" +
 	"\aMachine\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x12\n" +
@@ -776,7 +784,9 @@ const file_admin_v1_machine_proto_rawDesc = "" +
 	"\x06server\x18\x18 \x01(\bR\x06server\x12\x1e\n" +
 	"\n" +
 	"hypervisor\x18\x19 \x01(\tR\n" +
-	"hypervisor\"\x9a\x03\n" +
+	"hypervisor\x12\x1d\n" +
+	"\n" +
+	"bad_blocks\x18\x1a \x01(\rR\tbadBlocks\"\x9a\x03\n" +
 	"\aCapture\x12)\n" +
 	"\x10interval_seconds\x18\x01 \x01(\x01R\x0fintervalSeconds\x12?\n" +
 	"\rnewest_stored\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\fnewestStored\x12\x18\n" +

@@ -1692,8 +1692,9 @@ type PredictPlanResponse struct {
 	Expected      *durationpb.Duration   `protobuf:"bytes,5,opt,name=expected,proto3" json:"expected,omitempty"` // without the time that people take
 	Worst         *durationpb.Duration   `protobuf:"bytes,6,opt,name=worst,proto3" json:"worst,omitempty"`
 	Steps         []*PredictedStep       `protobuf:"bytes,7,rep,name=steps,proto3" json:"steps,omitempty"`
-	Groups        []*PredictedGroup      `protobuf:"bytes,8,rep,name=groups,proto3" json:"groups,omitempty"` // in the order of the stages
-	Nodes         []*PredictedNode       `protobuf:"bytes,9,rep,name=nodes,proto3" json:"nodes,omitempty"`   // empty for a failback
+	Groups        []*PredictedGroup      `protobuf:"bytes,8,rep,name=groups,proto3" json:"groups,omitempty"`              // in the order of the stages
+	Nodes         []*PredictedNode       `protobuf:"bytes,9,rep,name=nodes,proto3" json:"nodes,omitempty"`                // empty for a failback
+	Consequences  []*Consequence         `protobuf:"bytes,10,rep,name=consequences,proto3" json:"consequences,omitempty"` // as PreviewCall returns them for StartPlan
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1787,6 +1788,13 @@ func (x *PredictPlanResponse) GetGroups() []*PredictedGroup {
 func (x *PredictPlanResponse) GetNodes() []*PredictedNode {
 	if x != nil {
 		return x.Nodes
+	}
+	return nil
+}
+
+func (x *PredictPlanResponse) GetConsequences() []*Consequence {
+	if x != nil {
+		return x.Consequences
 	}
 	return nil
 }
@@ -2408,7 +2416,7 @@ var File_admin_v1_plan_proto protoreflect.FileDescriptor
 
 const file_admin_v1_plan_proto_rawDesc = "" +
 	"\n" +
-	"\x13admin/v1/plan.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/timeline.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"w\n" +
+	"\x13admin/v1/plan.proto\x12\x10redoubt.admin.v1\x1a\x16admin/v1/consent.proto\x1a\x17admin/v1/timeline.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"w\n" +
 	"\tPlanFault\x12\x12\n" +
 	"\x04line\x18\x01 \x01(\rR\x04line\x12\x16\n" +
 	"\x06column\x18\x02 \x01(\rR\x06column\x12\x10\n" +
@@ -2522,7 +2530,7 @@ const file_admin_v1_plan_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x1c\n" +
 	"\tdirection\x18\x03 \x01(\tR\tdirection\x12\x14\n" +
-	"\x05point\x18\x04 \x01(\tR\x05point\"\x85\x03\n" +
+	"\x05point\x18\x04 \x01(\tR\x05point\"\xc8\x03\n" +
 	"\x13PredictPlanResponse\x12\x12\n" +
 	"\x04plan\x18\x01 \x01(\tR\x04plan\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x12\n" +
@@ -2532,7 +2540,9 @@ const file_admin_v1_plan_proto_rawDesc = "" +
 	"\x05worst\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x05worst\x125\n" +
 	"\x05steps\x18\a \x03(\v2\x1f.redoubt.admin.v1.PredictedStepR\x05steps\x128\n" +
 	"\x06groups\x18\b \x03(\v2 .redoubt.admin.v1.PredictedGroupR\x06groups\x125\n" +
-	"\x05nodes\x18\t \x03(\v2\x1f.redoubt.admin.v1.PredictedNodeR\x05nodes\"\x87\x02\n" +
+	"\x05nodes\x18\t \x03(\v2\x1f.redoubt.admin.v1.PredictedNodeR\x05nodes\x12A\n" +
+	"\fconsequences\x18\n" +
+	" \x03(\v2\x1d.redoubt.admin.v1.ConsequenceR\fconsequences\"\x87\x02\n" +
 	"\rPredictedNode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06groups\x18\x02 \x01(\rR\x06groups\x12\x1d\n" +
@@ -2636,7 +2646,8 @@ var file_admin_v1_plan_proto_goTypes = []any{
 	(*CheckPlanScriptsResponse)(nil), // 35: redoubt.admin.v1.CheckPlanScriptsResponse
 	(*timestamppb.Timestamp)(nil),    // 36: google.protobuf.Timestamp
 	(*durationpb.Duration)(nil),      // 37: google.protobuf.Duration
-	(*ResolvePointResponse)(nil),     // 38: redoubt.admin.v1.ResolvePointResponse
+	(*Consequence)(nil),              // 38: redoubt.admin.v1.Consequence
+	(*ResolvePointResponse)(nil),     // 39: redoubt.admin.v1.ResolvePointResponse
 }
 var file_admin_v1_plan_proto_depIdxs = []int32{
 	36, // 0: redoubt.admin.v1.RecoveryPlan.at:type_name -> google.protobuf.Timestamp
@@ -2663,16 +2674,17 @@ var file_admin_v1_plan_proto_depIdxs = []int32{
 	31, // 21: redoubt.admin.v1.PredictPlanResponse.steps:type_name -> redoubt.admin.v1.PredictedStep
 	29, // 22: redoubt.admin.v1.PredictPlanResponse.groups:type_name -> redoubt.admin.v1.PredictedGroup
 	28, // 23: redoubt.admin.v1.PredictPlanResponse.nodes:type_name -> redoubt.admin.v1.PredictedNode
-	30, // 24: redoubt.admin.v1.PredictedGroup.checks:type_name -> redoubt.admin.v1.PlanCheck
-	38, // 25: redoubt.admin.v1.PredictedGroup.point:type_name -> redoubt.admin.v1.ResolvePointResponse
-	37, // 26: redoubt.admin.v1.PredictedStep.expected:type_name -> google.protobuf.Duration
-	37, // 27: redoubt.admin.v1.PredictedStep.worst:type_name -> google.protobuf.Duration
-	37, // 28: redoubt.admin.v1.RunPlanScriptRequest.limit:type_name -> google.protobuf.Duration
-	29, // [29:29] is the sub-list for method output_type
-	29, // [29:29] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	38, // 24: redoubt.admin.v1.PredictPlanResponse.consequences:type_name -> redoubt.admin.v1.Consequence
+	30, // 25: redoubt.admin.v1.PredictedGroup.checks:type_name -> redoubt.admin.v1.PlanCheck
+	39, // 26: redoubt.admin.v1.PredictedGroup.point:type_name -> redoubt.admin.v1.ResolvePointResponse
+	37, // 27: redoubt.admin.v1.PredictedStep.expected:type_name -> google.protobuf.Duration
+	37, // 28: redoubt.admin.v1.PredictedStep.worst:type_name -> google.protobuf.Duration
+	37, // 29: redoubt.admin.v1.RunPlanScriptRequest.limit:type_name -> google.protobuf.Duration
+	30, // [30:30] is the sub-list for method output_type
+	30, // [30:30] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_plan_proto_init() }
@@ -2680,6 +2692,7 @@ func file_admin_v1_plan_proto_init() {
 	if File_admin_v1_plan_proto != nil {
 		return
 	}
+	file_admin_v1_consent_proto_init()
 	file_admin_v1_timeline_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -172,12 +172,12 @@ func (b *bench) onPurpose(r *result, backlog uint64) error {
 	there := &adminv1.Disk{Export: here.Name, Socket: filepath.Join(prod.Dir, "run", "export", group+".sock")}
 	f := &adminv1.PlannedFailoverResponse{}
 	if err := b.moves(&r.planned, here, there, func() error {
-		return b.Call(b.ctx, prod, f, "failover", "planned", group, "--node", prod.Name)
+		return b.Call(b.ctx, prod, f, "failover", "planned", group, "--node", prod.Name, "--yes")
 	}); err != nil {
 		return err
 	}
 	r.planned.said = f.Job.GetPausedMs()
-	if err := b.Call(b.ctx, prod, nil, "failover", "cancel", group); err != nil {
+	if err := b.Call(b.ctx, prod, nil, "failover", "cancel", group, "--yes"); err != nil {
 		return err
 	}
 	_, err = b.Wait(b.ctx, b.Source, patience, "the source to go on", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
@@ -270,7 +270,7 @@ func (b *bench) back(r *result, prod *site.Node, there, here *adminv1.Disk, back
 		return err
 	}
 	start, f := time.Now(), &adminv1.FailbackResponse{}
-	if err := b.moves(&r.home, there, here, func() error { return b.Call(b.ctx, prod, f, "failback", group) }); err != nil {
+	if err := b.moves(&r.home, there, here, func() error { return b.Call(b.ctx, prod, f, "failback", group, "--yes") }); err != nil {
 		return err
 	}
 	r.failback, r.home.said = time.Since(start).Seconds(), f.PausedMs

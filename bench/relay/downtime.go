@@ -68,7 +68,7 @@ func failOver(ctx context.Context, host *site.Site, target *site.Node) (time.Dur
 	command := make(chan error, 1)
 	go func() {
 		time.Sleep(warmUp)
-		err := host.Call(ctx, target, nil, "failover", "planned", host.Group)
+		err := host.Call(ctx, target, nil, "failover", "planned", host.Group, "--yes")
 		if err != nil {
 			cancel()
 		}

@@ -34,7 +34,7 @@ type consent struct {
 
 // severalCalls lists the commands that make an assessed call, although the table in package calls
 // does not name them for it. They get --yes, but a dry run is their own business.
-var severalCalls = []string{"site apply", "archive restore-settings", "vm protect", "vm release"}
+var severalCalls = []string{"site apply", "archive restore-settings", "vm protect", "vm release", "job cancel"}
 
 const yesUsage = "accept what this destroys, without a question; without a terminal, the command is otherwise refused"
 

@@ -26,7 +26,7 @@ the secondary site, replicates the rest, and makes the host's disks writable. Af
 waits for reverse replication to start automatically. Ctrl-C does not cancel the job.
 
 Stop the applications and unmount the disks first. File systems that are still mounted are flushed, but clients
-are disconnected permanently. On a terminal, the command asks first. A VM is shut down at the secondary site
+are disconnected permanently, so the command asks first, or needs --yes. A VM is shut down at the secondary site
 and started on the host. If it does not start there, the command fails, and a VM that was running returns to the secondary site.
 
 A whole server fails back through a rescue system. If it is matched to a VMware VM, --all-steps boots that system through
@@ -45,6 +45,9 @@ failover lost. The site continues after Ctrl-C or the failure of a node; "redoub
 		}
 		if allSteps {
 			request := &adminv1.StartVMFailbackRequest{Group: args[0], NoMachine: noMachine, Force: force, CreateVm: createVM, RescueAddress: rescueAddress}
+			if err := a.confirmAllSteps(c.Context(), request); err != nil {
+				return err
+			}
 			if handled, err := a.failBackVM(c.Context(), request); handled || err != nil {
 				return err
 			}

@@ -8,39 +8,29 @@ import (
 	"io"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
-// failbackLoss adds what a failback through vCenter overwrites or creates to the clients that it disconnects.
-func failbackLoss(a *app, c *cobra.Command, args []string) (lines []string, _ error) {
-	flag := func(name string) bool {
-		on, _ := c.Flags().GetBool(name)
-		return on
+// confirmAllSteps has the consequences of all steps of a failback accepted before the first one commits
+// the failover. On a terminal, it also offers to create a VM that is gone.
+func (a *app) confirmAllSteps(ctx context.Context, request *adminv1.StartVMFailbackRequest) error {
+	if a.consent.yes {
+		return nil
 	}
-	if !flag("all-steps") || flag("dry-run") {
-		return clientsLoss(catalog.JobFailback)(a, c, args)
+	checked, err := ask(ctx, a, (*admin.Client).CheckFailover, &adminv1.CheckFailoverRequest{Group: request.Group, Kind: catalog.JobFailback.String(),
+		NoMachine: request.NoMachine, AllSteps: true, CreateVm: request.CreateVm || a.asks(), RescueAddress: request.RescueAddress})
+	if err != nil {
+		return err
 	}
-	r, err := ask(c.Context(), a, (*admin.Client).CheckFailover, &adminv1.CheckFailoverRequest{Group: args[0], Kind: catalog.JobFailback.String(),
-		NoMachine: flag("no-machine"), AllSteps: true, CreateVm: true})
-	if err != nil && !errors.Is(err, redoubt.ErrNotFound) { // The command reports a missing group.
-		return nil, err
+	if checked.GetVm().GetGone() && a.asks() {
+		request.CreateVm = true
+		checked.Consequences = append(checked.Consequences, notices("create VM "+checked.Vm.Name+
+			" again only if it was deleted, and is not merely hidden from the site's vCenter user, or moved to another vCenter")...)
 	}
-	for _, check := range r.GetChecks() {
-		isVMWarning := check.Name == "vcenter" && check.Result == states.CheckWarning && r.Vm != nil
-		if check.Name == "clients" || check.Name == "overwrite" || isAddressWarning(check) || isVMWarning {
-			lines = append(lines, "Warning: "+check.Text+".")
-		}
-	}
-	if r.GetVm().GetGone() { // The command continues only if the operator agrees.
-		return append(lines, "Create VM "+r.Vm.Name+" again? Do so only if it was deleted, and is not merely hidden from the site's vCenter user, or moved to another vCenter."), c.Flags().Set("create-vm", "true")
-	}
-	return lines, nil
+	return a.confirm(ctx, checked.Consequences)
 }
 
 // failBackVM fails a server back through vCenter. It reports false if the node has left that to the caller.

@@ -88,6 +88,10 @@ func printPrediction(w io.Writer, r *adminv1.PredictPlanResponse) {
 	if lines := planFindings(r); len(lines) > 0 {
 		fmt.Fprintf(w, "\nproblems if the run started now:\n  %s\n", strings.Join(lines, "\n  "))
 	}
+	if len(r.Consequences) > 0 {
+		fmt.Fprintln(w, "\nconsequences:")
+		printAcceptance(w, r.Consequences)
+	}
 }
 
 // printPlanPoints lists the point that each group would open. A planned run has none.
@@ -172,8 +176,8 @@ func (a *app) warnBeforeRun(ctx context.Context, r *adminv1.StartPlanRequest) {
 	if err != nil {
 		return // the start reports what is wrong, and the record has the warnings
 	}
-	for _, g := range p.Groups { // the command itself asks about sources that answer, and about relays
-		g.Checks = slices.DeleteFunc(g.Checks, func(c *adminv1.PlanCheck) bool { return c.Name == "loss" })
+	for _, g := range p.Groups { // The command itself asks about hosts that answer, about clients and about relays.
+		g.Checks = slices.DeleteFunc(g.Checks, func(c *adminv1.PlanCheck) bool { return c.Name == "loss" || c.Name == "clients" && a.asks() })
 	}
 	a.warn(planFindings(p))
 }

@@ -36,7 +36,8 @@ host, replicates and verifies the rest, and opens the production disks at the se
 before the disks are opened, the host resumes writing.
 
 First stop the applications and unmount the disks. File systems that are still mounted are flushed, but their
-applications fail, and clients stay disconnected, even after the failback. On a terminal, the command asks first.
+applications fail, and clients stay disconnected, even after the failback. The command therefore asks first, or needs
+--yes. The job fails if a client that you have not accepted connects before the writes are stopped.
 
 A VM is shut down on its host and started at the secondary site. If no hypervisor there can start it, the
 failover is refused unless --no-machine is given. If the start fails nevertheless, the failover is cancelled.

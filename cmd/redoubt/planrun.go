@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
@@ -41,6 +42,9 @@ func planRunCommand(a *app) *cobra.Command {
 is for a lost primary site: it continues after errors and lists them at the end. The exit code is 1 if the run
 stopped or a step failed. Ctrl-C does not cancel the run.
 
+If the run would cut off clients or lose writes, the command asks first, or needs --yes, unless the plan's key accept
+lists that. Each step checks again; continue a refused one with "redoubt plan resume RUN --yes".
+
 A failback returns each server that is matched to a VMware VM through vCenter, and overwrites that VM's disks. The group's
 keys create_vm and rescue_address do what --create-vm and --rescue-address do for "redoubt failback".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
@@ -52,9 +56,6 @@ keys create_vm and rescue_address do what --create-vm and --rescue-address do fo
 			if r.Kind == "unplanned" {
 				p, err := ask(c.Context(), a, (*admin.Client).GetPlan, &adminv1.GetPlanRequest{Name: r.Name})
 				if err != nil {
-					return err
-				}
-				if err := a.meantUnplanned(c.Context(), "redoubt plan run "+r.Name+" --kind planned", p.Plan.GetGroups()...); err != nil {
 					return err
 				}
 				left, err := relays.before(c.Context(), p.Plan.GetGroups()...)
@@ -94,6 +95,12 @@ func advanceRun[Req any, Resp runResponse](ctx context.Context, a *app, call fun
 	case states.RunStopped, states.RunFailed:
 		return &redoubt.Error{Op: "complete run", Object: r.Id, Err: fmt.Errorf("the run is in state %s, and %d steps failed", r.State, r.Failed),
 			Hint: "fix the cause and run redoubt plan resume " + r.Id + ", or end the run with redoubt plan cancel " + r.Id}
+	case catalog.RunUndone.String():
+		for _, s := range r.Steps {
+			if s.Type == catalog.TaskClose.String() && s.State == catalog.TaskFailed.String() {
+				return &redoubt.Error{Op: "undo run", Object: r.Id, Err: fmt.Errorf("step %s failed: %s", s.Key, s.Error), Hint: s.Hint}
+			}
+		}
 	}
 	return nil
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
@@ -38,27 +37,6 @@ func (a *app) checkFailover(ctx context.Context, request *adminv1.CheckFailoverR
 		Err: redoubt.NewRemoteError("the operation would be refused; failed checks: "+strings.Join(failed, ", "), redoubt.ErrState), Hint: "nothing was changed; the output above suggests a fix for each failed check"}
 }
 
-// clientsLoss describes the clients that a planned failover or a failback would disconnect.
-func clientsLoss(kind catalog.JobKind) lossFunc {
-	return func(a *app, c *cobra.Command, args []string) (lines []string, _ error) {
-		if dryRun, _ := c.Flags().GetBool("dry-run"); dryRun {
-			return nil, nil
-		}
-		noMachine, _ := c.Flags().GetBool("no-machine")
-		r, _ := ask(c.Context(), a, (*admin.Client).CheckFailover, &adminv1.CheckFailoverRequest{Group: args[0], Kind: kind.String(), NoMachine: noMachine}) // The command reports an error.
-		for _, check := range r.GetChecks() {
-			if check.Name == "clients" || kind == catalog.JobFailback && isAddressWarning(check) {
-				lines = append(lines, "Warning: "+check.Text+".")
-			}
-		}
-		return lines, nil
-	}
-}
-
-func isAddressWarning(c *adminv1.FailoverCheck) bool {
-	return c.Name == "addresses" && c.Result == states.CheckWarning
-}
-
 func printFailoverChecks(w io.Writer, r *adminv1.CheckFailoverResponse) {
 	t := newTable(w, "CHECK", "RESULT", "DETAILS")
 	for _, c := range r.Checks {
@@ -71,6 +49,10 @@ func printFailoverChecks(w io.Writer, r *adminv1.CheckFailoverResponse) {
 			fmt.Fprintf(w, "%s%s: %s\n", separator, c.Name, c.Hint)
 			separator = ""
 		}
+	}
+	if len(r.Consequences) > 0 {
+		fmt.Fprintln(w, "\nconsequences:")
+		printAcceptance(w, r.Consequences)
 	}
 	if r.Ready {
 		fmt.Fprintln(w, "\nno check has failed; nothing was changed")

@@ -19,18 +19,14 @@ func unplannedCommand(a *app) *cobra.Command {
 	c := pointCommand(a, "unplanned GROUP", "move production to the secondary site when the protected host is lost",
 		`Run it on a secondary node. It fences the host and opens a recovery point as the production disks. Writes that
 were not replicated are lost. Any retained point will do, also of a branch or an unprotected group. Until you commit
-the failover, you can cancel it.
+the failover, you can cancel it. If the host still answers and has clients or unreplicated writes, the command asks
+first, or needs --yes.
 
 After the commit, use it again only if the node that serves the production disks is lost and no standby takes over. Another node then
 opens the disks from the writes stored at the secondary site. This second failover needs no commit, and cannot be cancelled.`,
 		func(ctx context.Context, group string, at *adminv1.PointSpec) error {
 			if dryRun {
 				return a.checkFailover(ctx, &adminv1.CheckFailoverRequest{Group: group, Kind: catalog.JobUnplanned.String(), Node: node, Point: at, NoMachine: l.noMachine, AllowUnreadable: unreadable, NoPowerOff: noPowerOff})
-			}
-			if a.interactive() { // the answer tells a script
-				if err := a.meantUnplanned(ctx, "redoubt failover planned "+group, group); err != nil {
-					return err
-				}
 			}
 			if a.interactive() || relays.limit > 0 {
 				if _, err := relays.before(ctx, group); err != nil {

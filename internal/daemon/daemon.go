@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
@@ -38,6 +39,8 @@ const shutdownTimeout = 5 * time.Second
 
 // node is what both roles share: who this daemon is and its one port.
 type node struct {
+	service atomic.Pointer[service.Service] // nil until the roles have started
+
 	cfg     *config.Config
 	machine Machine
 	virt    hypervisor.Hypervisor
@@ -305,6 +308,7 @@ func newService(n *node, src *sourceRole, tgt *targetRole) *service.Service {
 		Name: n.cfg.Name, Roles: n.cfg.Roles(), Advertise: n.cfg.Advertise, Scripts: n.cfg.Scripts,
 		Started: n.started, Credentials: n.cred, Screen: n.screen, Dial: n.machine.Dial, SiteWays: n.tunnels.source.SiteWays, Problems: n.machine.Problems, Logger: n.log,
 	}, host, t)
+	n.service.Store(s)
 	if src != nil {
 		s.FollowPolicies(src.policies)
 	}

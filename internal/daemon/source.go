@@ -7,6 +7,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
+	"github.com/redoubt-dr/redoubt/internal/daemon/service"
 	"github.com/redoubt-dr/redoubt/internal/share/sharing"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/internal/vm/move"
@@ -48,6 +49,7 @@ func openSource(n *node) (*sourceRole, error) {
 	sc.Relays = n.sourceRelays()
 	n.shares = sharing.NewHost(n.sharingOptions(sc.RunDir), site.Call)
 	sc.WithdrawShares = n.shares.Withdraw
+	sc.CheckClients = n.viaService((*service.Service).CheckHostClients)
 	registry, err := groups.Open(n.cfg, sc, policies.atStart())
 	if err != nil {
 		return nil, err

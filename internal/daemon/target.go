@@ -19,6 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/daemon/service"
 	"github.com/redoubt-dr/redoubt/internal/install/enrol"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/detect"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/keyring"
@@ -145,7 +146,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 		Hydrate: hydratePolicy(c.Hydrate), HydrateRate: int64(c.HydrateRate), Memory: int64(c.ProductionMemory), SiteFlush: t.siteFlush, DeletionDelay: t.deletionDelay,
 		DialTarget: n.dialOwner, DialSource: n.dialHost(netmux.ProtoShip),
 		DialCompare: n.dialHost(netmux.ProtoCompare), Relayed: n.relayed, DialNBD: n.dial(netmux.ProtoNBD, pki.RoleTarget),
-		Listen: n.machine.ListenNBD, Now: n.machine.Now, Logger: n.log,
+		Listen: n.machine.ListenNBD, Now: n.machine.Now, Logger: n.log, CheckClients: n.viaService((*service.Service).CheckProductionClients),
 	})
 	if err != nil {
 		return t, err

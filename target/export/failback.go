@@ -159,6 +159,11 @@ func (sp *steps) switched(ctx context.Context, g catalog.Group, j catalog.Job) (
 	if err != nil {
 		return done{}, err
 	}
+	if accepted, check := target.AcceptedByJobs.Get(sp.o.Node.Catalog(), string(g.ID), j.Began); check && sp.o.CheckClients != nil {
+		if err := sp.o.CheckClients(ctx, g.ID, accepted); err != nil {
+			return done{}, err
+		}
+	}
 	frozen := sp.o.Now() // the downtime of a machine includes its shutdown
 	if err := sp.shutDownMachine(ctx, p.Instance); err != nil {
 		return done{}, err

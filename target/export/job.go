@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/cluster/operation"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/target"
 )
 
 const (
@@ -35,6 +36,14 @@ func by(ctx context.Context) string {
 	return ""
 }
 
+type acceptedKey struct{}
+
+// AcceptingOnly returns a context whose planned failover or failback ends without effect if, when it is
+// about to stop the writes, there is a client that is not among accepted.
+func AcceptingOnly(ctx context.Context, accepted []string) context.Context {
+	return context.WithValue(ctx, acceptedKey{}, accepted)
+}
+
 func clip(s string) string { return redoubt.Clip(s, catalog.MaxNote) }
 
 // jobs begins, awaits and cancels the jobs of groups.
@@ -50,6 +59,12 @@ func (js *jobs) start(ctx context.Context, g catalog.Group, c catalog.BeginJob) 
 	c.Job = catalog.JobRef{Group: g.ID, ID: js.o.Node.Catalog().NextJob(g.ID)}
 	c.By, c.Node, c.Epoch, c.Now = by(ctx), js.o.ID, g.Epoch, js.o.Now().UnixNano()
 	c.Note = clip(c.Note)
+	stopsWrites := c.Kind == catalog.JobPlanned || c.Kind == catalog.JobFailback
+	if accepted, ok := ctx.Value(acceptedKey{}).([]string); ok && stopsWrites {
+		if err := target.AcceptedByJobs.Put(ctx, js.o.Node, string(g.ID), c.Now, accepted); err != nil {
+			return c.Job, g, err
+		}
+	}
 	crashpoint.Here(crashpoint.Step(c.Kind.String(), "begin", "before"))
 	after, err := js.propose(ctx, g, c)
 	if err == nil {

@@ -65,6 +65,10 @@ type Options struct {
 	// initiators out, describes them, and keeps them out until resume is called. It may be nil.
 	WithdrawShares func(*Instance) (initiators []string, resume func())
 
+	// CheckClients returns an error if a group's production has a client that a failback has not accepted
+	// to cut off. It may be nil.
+	CheckClients func(ctx context.Context, id redoubt.GroupID, accepted []string) error
+
 	// SiteFlush reports whether the policy asks that a group's flushes survive the loss of its node. It may be nil.
 	SiteFlush func(catalog.Group) bool
 	// DeletionDelay returns the time by which the site delays deletions. It may be nil.

@@ -52,7 +52,7 @@ func (s *failovers) Failback(ctx context.Context, r *adminv1.FailbackRequest) (*
 	if start {
 		failback = s.withMachineStart(failback)
 	}
-	f, err := failback(asked(ctx), redoubt.GroupID(r.GetGroup()))
+	f, err := failback(checkingClients(asked(ctx)), redoubt.GroupID(r.GetGroup()))
 	if err != nil {
 		return nil, err
 	}
@@ -152,19 +152,6 @@ func describeUsers(d *adminv1.Disk, node string) string {
 	text := fmt.Sprintf("disk %s is in use on %s by %s", d.GetName(), node, strings.Join(users, ", "))
 	if len(d.GetMounts()) > 0 {
 		text += ", and is mounted at " + strings.Join(d.GetMounts(), ", ")
-	}
-	return text
-}
-
-// inUseWarning says who uses a disk at a node, what a move does to them, and what to do instead.
-func inUseWarning(d *adminv1.Disk, node string) string {
-	lost := ", and data that they have not yet written to the disk is lost"
-	if len(d.GetMounts()) > 0 {
-		lost = " after flushing the file systems, so running applications fail"
-	}
-	text := describeUsers(d, node) + ": a failover or failback disconnects these clients" + lost + "; first stop the applications and unmount the disk"
-	if d.GetUnknownClients() > 0 {
-		text += "; clients that use TCP or run in a container reconnect automatically after the failback unless you stop them"
 	}
 	return text
 }

@@ -55,7 +55,7 @@ func (s *failovers) startVMFailback(ctx context.Context, r *adminv1.StartVMFailb
 	if err := cmp.Or(p.run(ctx), p.refusal); err != nil || p.vm == nil {
 		return false, nil, err
 	}
-	j := vmfailback.Job{Group: g.ID, GroupUUID: g.UUID, Failover: s.vms.state(g).Failover, By: caller(ctx), Step: vmfailback.StepBoot, VM: record.VM, VMName: record.Path,
+	j := vmfailback.Job{Group: g.ID, GroupUUID: g.UUID, Failover: s.vms.state(g).Failover, By: caller(ctx), Accepted: admin.Accepted(ctx), Step: vmfailback.StepBoot, VM: record.VM, VMName: record.Path,
 		Options: vmfailback.Options{NoMachine: r.GetNoMachine(), Force: r.GetForce(), Address: r.GetRescueAddress()}}
 	if p.vm.Gone {
 		j.Step = vmfailback.StepCreate
@@ -106,7 +106,7 @@ func (p *preflight) checkAllSteps(ctx context.Context) {
 		if err := p.vms.checkRevocation(ctx, p.id); err != nil { // The operator may build the image elsewhere.
 			p.warn("rescue", errtext.Describe(err), redoubt.Hint(err))
 		}
-		if p.g.State == catalog.StateFailoverCommitPending && p.isServer() {
+		if p.g.State == catalog.StateFailoverCommitPending && p.isServer(p.g) {
 			p.warn("reachable", "a rescue system responds only after the commit", "first boot the server from an image of redoubt server rescue-image")
 		} else if err := p.oldPrimaryAnswers(ctx, p.g); err != nil {
 			p.fail("reachable", err)
@@ -114,11 +114,6 @@ func (p *preflight) checkAllSteps(ctx context.Context) {
 			p.pass("reachable", "%s can connect to %s at %s", p.node.Name, p.g.Source, p.g.SourceAddr)
 		}
 	}
-}
-
-func (p *preflight) isServer() bool {
-	d, _ := register.Description(p.target.Node.Catalog(), p.g)
-	return d != nil
 }
 
 // checkVM checks what a failback through vCenter needs, and reports whether the group would have one.

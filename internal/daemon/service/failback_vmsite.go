@@ -59,6 +59,7 @@ func (s *Service) RunVMFailbacks(ctx context.Context) {
 }
 
 func (v *vmSite) Attempt(ctx context.Context, j *vmfailback.Job, step func(context.Context) error) error {
+	ctx = admin.Accepting(ctx, j.Accepted...)
 	return withQuorum(admin.OnBehalfOf(ctx, j.By), v.target.Node, "fail back", string(j.Group), step)
 }
 
@@ -222,6 +223,7 @@ func (v *vmSite) Commit(ctx context.Context, id redoubt.GroupID) error {
 }
 
 func (v *vmSite) StartReplication(ctx context.Context, id redoubt.GroupID) error {
+	ctx = admin.Accepting(ctx, admin.KindWrites) // The job began only if the disks may be overwritten, or are new.
 	_, err := ask(ctx, v.router, "ReverseReplicate", &adminv1.ReverseReplicateRequest{Group: string(id)}, v.failovers.ReverseReplicate)
 	return err
 }

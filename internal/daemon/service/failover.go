@@ -26,7 +26,10 @@ type failovers struct {
 	peers  *peers
 	board  *report.Board
 
-	silence vcenterSilence
+	receipts *branches
+
+	silence     vcenterSilence
+	silentHosts silentHosts
 }
 
 // PlannedFailover begins a planned failover to the node that is asked.
@@ -38,15 +41,14 @@ func (s *failovers) PlannedFailover(ctx context.Context, r *adminv1.PlannedFailo
 	if err := s.target.Dispatcher.ExpectPlanned(ctx, redoubt.GroupID(r.GetGroup()), !r.GetNoMachine()); err != nil {
 		return nil, err
 	}
-	j, err := s.target.Exports.Planned(asked(ctx), redoubt.GroupID(r.GetGroup()), r.GetNode() != "", time.Duration(r.GetLimitMs())*time.Millisecond, r.GetHydrate())
+	j, err := s.target.Exports.Planned(checkingClients(asked(ctx)), redoubt.GroupID(r.GetGroup()), r.GetNode() != "", time.Duration(r.GetLimitMs())*time.Millisecond, r.GetHydrate())
 	if err != nil {
 		return nil, err
 	}
 	return &adminv1.PlannedFailoverResponse{Job: jobInfo(j), Warnings: warnings}, nil
 }
 
-// inUsePatience bounds the question to the source before a planned failover: that
-// does not depend on the answer.
+// inUsePatience bounds a question about the clients of a host or a node.
 const inUsePatience = 3 * time.Second
 
 // UnplannedFailover makes a point the production of the node that is asked.
@@ -128,13 +130,17 @@ func (s *failovers) sourceAnswers(id redoubt.GroupID) []string {
 	}
 	heard := s.target.Store.LastHeard(id)
 	if ago := max(0, time.Since(heard)); ago < contactFresh {
-		advice := fmt.Sprintf("`redoubt failover planned %s` loses none", id)
-		if len(s.target.suspicionReasons(id)) > 0 { // A planned failover would keep the encrypted data.
-			advice = "ransomware may be running there, so isolate the host, and fail over with `--at latest-clean`"
-		}
-		return []string{fmt.Sprintf("host %s is still running (last contact %s ago): an unplanned failover takes the disks away from its applications and may lose their last writes; %s", g.Source, ago.Round(time.Millisecond), advice)}
+		return []string{fmt.Sprintf("host %s is still running (last contact %s ago): an unplanned failover takes the disks away from its applications and may lose their last writes; %s", g.Source, ago.Round(time.Millisecond), s.insteadOfUnplanned(id))}
 	}
 	return nil
+}
+
+// insteadOfUnplanned advises the operator of a host that still runs.
+func (s *failovers) insteadOfUnplanned(id redoubt.GroupID) string {
+	if len(s.target.suspicionReasons(id)) > 0 { // A planned failover would keep the encrypted data.
+		return "ransomware may be running there, so isolate the host, and fail over with `--at latest-clean`"
+	}
+	return fmt.Sprintf("`redoubt failover planned %s` loses no writes", id)
 }
 
 // ChangeRecoveryPoint opens another point instead.

@@ -218,10 +218,11 @@ func (s *plans) PredictPlan(ctx context.Context, r *adminv1.PredictPlanRequest) 
 		out.Steps = append(out.Steps, &adminv1.PredictedStep{Key: st.Step.Key, Type: st.Step.Type.String(), Node: st.Step.Node, What: st.Step.What(), Batch: uint32(st.Batch),
 			Expected: durationpb.New(st.Expected), Worst: durationpb.New(st.Worst), Measured: uint32(st.Measured), Assumes: st.Assumes})
 	}
-	if out.Groups, err = s.preview(ctx, rp, p, kind, direction, r.GetPoint(), placed); err != nil {
-		return nil, err
+	if out.Groups, err = s.preview(ctx, rp, p, kind, direction, r.GetPoint(), placed); err != nil || kind == catalog.RunTest {
+		return out, err
 	}
-	return out, nil
+	out.Consequences, err = s.ofRun(ctx, &catalog.Run{Plan: rp.Name, Text: rp.Text, Kind: kind, Direction: direction}, "")
+	return out, err
 }
 
 // runKind reads the kind and the direction of a run.

@@ -25,10 +25,10 @@ import (
 
 // Move implements plan.Site.
 func (p planSite) Move(ctx context.Context, m plan.Move) ([]plan.Disk, error) {
-	ctx, cancel := p.while(forRun(ctx, m), m.Node)
+	ctx, cancel := p.while(p.accepting(forRun(ctx, m), acceptedByRuns, m), m.Node)
 	defer cancel()
 	ds, err := p.move(ctx, m)
-	return ds, why(ctx, err)
+	return ds, withRetryHint(why(ctx, err), "move group", m, "redoubt plan resume "+m.Run)
 }
 
 // forRun returns a context that names the run in the records of the jobs that it begins.

@@ -152,6 +152,11 @@ func (s *plans) tell(ctx context.Context, id string, c catalog.AdvanceRun) (*adm
 	if c.Plan, c.Number, err = catalog.ParseRunID(id); err != nil {
 		return nil, err
 	}
+	if c.Event != catalog.EventConfirm {
+		if err := s.recordAccepted(ctx, id, c.Event); err != nil {
+			return nil, err
+		}
+	}
 	c.By, c.Now = caller(ctx), time.Now().UnixNano()
 	var cmd catalog.Command = plan.Event(c)
 	if c.Reopens() {

@@ -31,7 +31,7 @@ var _ plan.Site = planSite{}
 
 // Close implements plan.Site.
 func (p planSite) Close(ctx context.Context, m plan.Move) (string, error) {
-	ctx = forRun(ctx, m)
+	ctx = p.accepting(forRun(ctx, m), acceptedByUndos, m)
 	if m.Kind == catalog.RunTest {
 		return p.closeTests(ctx, m)
 	}
@@ -48,7 +48,7 @@ func (p planSite) Close(ctx context.Context, m plan.Move) (string, error) {
 	}
 	r, err := ask(ctx, p.router, "CancelFailover", &adminv1.CancelFailoverRequest{Group: string(m.Group)}, p.failovers.CancelFailover)
 	if err != nil {
-		return "", err
+		return "", withRetryHint(err, "cancel the failover of", m, "redoubt failover cancel "+string(m.Group))
 	}
 	return fmt.Sprintf("moved the group back to %s in epoch %d", r.Writer, r.Epoch), nil
 }
@@ -65,7 +65,8 @@ func (p planSite) closeTests(ctx context.Context, m plan.Move) (string, error) {
 		}
 		r, err := p.cleanupAt(ctx, n.ID, req)
 		if err != nil {
-			errs = append(errs, &redoubt.Error{Op: "clean up the test failover on node", Object: string(n.ID), Err: err, Hint: "restart the node or remove it; the cleanup then continues"})
+			err = &redoubt.Error{Op: "clean up the test failover on node", Object: string(n.ID), Err: err, Hint: "restart the node or remove it; the cleanup then continues"}
+			errs = append(errs, withRetryHint(err, "clean up the test failover of", m, "redoubt failover cleanup "+string(m.Group)))
 			continue
 		}
 		note = append(note, r.Ids...)
@@ -81,7 +82,7 @@ func (p planSite) cleanupAt(ctx context.Context, node redoubt.NodeID, req *admin
 		return nil, err
 	}
 	if c == nil {
-		return p.tests.CleanupTest(ctx, req)
+		return ask(ctx, p.router, "CleanupTest", req, p.tests.CleanupTest)
 	}
 	defer c.Close()
 	r, err := c.CleanupTest(ctx, req)

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
@@ -48,6 +50,10 @@ type preflight struct {
 	outage  *adminv1.OutageEstimate
 	vm      *adminv1.FailbackVM
 	refusal error // of the first check that failed
+
+	point     redoubt.Position // set by checkPoint
+	pointTime time.Time
+	assessed  func() ([]*adminv1.Consequence, error) // see consequences
 }
 
 // CheckFailover runs all checks that precede a failover or a failback.
@@ -60,11 +66,15 @@ func (s *failovers) CheckFailover(ctx context.Context, r *adminv1.CheckFailoverR
 		return nil, err
 	}
 	p.dryRun = true
+	var consequences []*adminv1.Consequence
 	err = withQuorum(ctx, s.target.Node, p.op(), r.GetGroup(), func(ctx context.Context) error {
 		p.pass("quorum", "the secondary site has a quorum")
 		err := p.run(ctx)
 		if err == nil && p.refusal != nil && p.kind == catalog.JobFailback && !r.GetAllSteps() && p.checkVM(ctx) {
 			p.warn("all-steps", "no rescue system is running yet", "add --all-steps to boot one through vCenter")
+		}
+		if err == nil {
+			consequences, err = p.consequences(ctx)
 		}
 		return err
 	})
@@ -74,7 +84,31 @@ func (s *failovers) CheckFailover(ctx context.Context, r *adminv1.CheckFailoverR
 	} else if err != nil {
 		return nil, err
 	}
-	return &adminv1.CheckFailoverResponse{Checks: p.results, Ready: p.refusal == nil, Node: s.node.Name, Outage: p.outage, Vm: p.vm}, nil
+	return &adminv1.CheckFailoverResponse{Checks: p.results, Ready: p.refusal == nil, Node: s.node.Name, Outage: p.outage, Vm: p.vm, Consequences: consequences}, nil
+}
+
+// consequences returns the result of the operation's rule, which it runs only once.
+func (p *preflight) consequences(ctx context.Context) ([]*adminv1.Consequence, error) {
+	if p.assessed == nil {
+		p.assessed = sync.OnceValues(func() ([]*adminv1.Consequence, error) { return p.assess(ctx) })
+	}
+	return p.assessed()
+}
+
+func (p *preflight) assess(ctx context.Context) ([]*adminv1.Consequence, error) {
+	switch r := p.request; {
+	case r.GetKind() == rollbackKind && p.point.IsZero():
+		return nil, nil
+	case r.GetKind() == rollbackKind:
+		return rolledBack(p.g, p.point.String(), p.pointTime), nil
+	case p.kind == catalog.JobPlanned:
+		return p.ofPlanned(ctx, p.g), nil
+	case p.kind == catalog.JobUnplanned:
+		return p.ofUnplanned(ctx, p.g), nil
+	case r.GetAllSteps():
+		return p.ofAllSteps(ctx, p.g, r.GetNoMachine(), r.GetCreateVm())
+	}
+	return p.ofFailback(ctx, p.g, p.request.GetNoMachine()), nil
 }
 
 // checkTest checks the recovery point of a test failover.
@@ -130,8 +164,8 @@ func (s *failovers) newPreflight(r *adminv1.CheckFailoverRequest) (*preflight, e
 // could not be run.
 func (p *preflight) run(ctx context.Context) error {
 	if err := p.checkState(ctx); err != nil || p.refusal != nil {
-		if err == nil && p.dryRun && p.kind == catalog.JobFailback { // "failback --all-steps" asks about them in an earlier state.
-			p.checkClients()
+		if err == nil && p.dryRun && p.kind == catalog.JobFailback { // They matter before the commit, too.
+			p.checkClients(ctx)
 		}
 		return err // The other checks mean nothing in the wrong state.
 	}

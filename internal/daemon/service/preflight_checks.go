@@ -12,7 +12,6 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/disk/trust"
-	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
@@ -130,21 +129,19 @@ func (p *preflight) checkSource(ctx context.Context) {
 		return
 	}
 	p.pass("reachable", "%s can connect to %s at %s, as a failback requires", p.node.Name, p.g.Source, p.g.SourceAddr)
-	p.checkHostClients(ctx)
+	p.checkClients(ctx)
 }
 
-// checkHostClients lists the users of the host's disks, for which the operator is asked to confirm.
-func (p *preflight) checkHostClients(ctx context.Context) {
-	r, _ := callHost(ctx, p.peers, inUsePatience, client.ListExports, &adminv1.ListExportsRequest{Group: string(p.id)}) // no answer, no warning
-	for _, x := range r.GetExports() {
-		for _, d := range x.GetDisks() {
-			switch {
-			case x.Kind != "production":
-			case d.Unfrozen:
-				p.warn("clients", inUseWarning(d, x.Node), "")
-			case d.Clients > 0 && !dispatch.IsMachine(p.g.Disks):
-				p.pass("clients", "%s: the group's hooks freeze these clients, and the failover disconnects them", describeUsers(d, x.Node))
-			}
+// checkClients lists the clients that the operation cuts off.
+func (p *preflight) checkClients(ctx context.Context) {
+	list, _ := p.consequences(ctx) // CheckFailover returns the error.
+	for _, c := range list {
+		switch {
+		case c.Kind != admin.KindClients:
+		case c.NeedsAcceptance:
+			p.warn("clients", c.Text, c.Hint)
+		default:
+			p.pass("clients", "%s", c.Text)
 		}
 	}
 }
@@ -166,6 +163,8 @@ func (p *preflight) checkPoint(ctx context.Context) {
 		p.fail("point", err)
 		return
 	}
+	p.point = point.Position
+	p.pointTime = point.Time
 	p.pass("point", "recovery point %s, written at %s", point.Position, point.Time.UTC().Format(time.RFC3339))
 	p.warnAll("point", point.Warnings)
 	p.warnAll("point", p.target.contentWarnings(ctx, p.id, point.Position))

@@ -122,24 +122,10 @@ func (p *preflight) checkMachineAtRunner(ctx context.Context) {
 	case atRunner:
 		p.pass("machine", "the VM is ready to be moved back from runner %s", placed.Runner)
 	}
-	if shutDown && dispatch.IsMachine(p.g.Disks) && !(p.request.GetAllSteps() && p.isServer()) { // Its rescue system may not run yet.
+	if shutDown && dispatch.IsMachine(p.g.Disks) && !(p.request.GetAllSteps() && p.isServer(p.g)) { // Its rescue system may not run yet.
 		p.checkStartAtHome(ctx, atRunner && placed.State != runner.Off)
 	}
-	p.checkClients()
-}
-
-// checkClients warns of the users of the production disks, except for a VM that the failback shuts down.
-func (p *preflight) checkClients() {
-	if placed := p.target.Dispatcher.Placement(p.id, ""); placed != nil && placed.Runner != "" && !p.request.GetNoMachine() {
-		return
-	}
-	for _, x := range p.exports(p.id) {
-		for _, d := range x.Disks {
-			if x.Kind == "failover" && d.Unfrozen {
-				p.warn("clients", inUseWarning(d, x.Node), "")
-			}
-		}
-	}
+	p.checkClients(ctx)
 }
 
 // checkStartAtHome reports what would keep the machine from starting after the failback. It fails

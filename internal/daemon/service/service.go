@@ -189,7 +189,7 @@ func New(n Node, src Source, t *Target) *Service {
 		retention:   &retention{target: t},
 		policies:    &policies{target: t},
 		tests:       ts,
-		failovers:   &failovers{secondary: here, source: src, peers: p, board: rs.board},
+		failovers:   &failovers{secondary: here, source: src, peers: p, board: rs.board, receipts: b},
 		runners:     &runners{t},
 		branches:    b,
 		links:       &links{both},
@@ -232,7 +232,7 @@ func (s *Service) DrivePlans(lease time.Duration) {
 	p := s.plans
 	site := planSite{secondary: s.failovers.secondary, peers: p.peers, router: s.router, failovers: s.failovers, tests: s.tests, scripts: s.scripts}
 	p.site, p.points = site, s.points
-	p.driver = plan.Open(plan.Options{ID: redoubt.NodeID(p.node.Name), Cluster: p.target.Node, Site: site, Logger: p.node.Logger, Lease: lease})
+	p.driver = plan.Open(plan.Options{ID: redoubt.NodeID(p.node.Name), Cluster: p.target.Node, Site: site, Logger: p.node.Logger, Lease: lease, BeforeStart: p.recordStart})
 }
 
 // Close ends what runs in the background. No call may be under way, or follow.

@@ -116,9 +116,8 @@ func (t *Target) suspicionReasons(id redoubt.GroupID) []health.Reason {
 
 // checkSuspicion warns that a planned failover does not undo an attack.
 func (p *preflight) checkSuspicion(context.Context) {
-	if len(p.target.suspicionReasons(p.id)) > 0 {
-		p.warn("suspicion", "ransomware may be encrypting the disks, and a planned failover keeps everything that it has written",
-			fmt.Sprintf("to go back to before the attack, run `redoubt failover unplanned %s --at latest-clean`", p.id))
+	for _, c := range p.keptAttack(p.g) {
+		p.warn("suspicion", c.Text, c.Hint)
 	}
 }
 

@@ -133,6 +133,7 @@ func (a *Agent) describe(in *inventory, problem error) *adminv1.Machine {
 		}
 		problem = cmp.Or(problem, a.checkBoot(in))
 		problem = errors.Join(problem, a.checkSectors(in), a.checkPauses())
+		m.BadBlocks = uint32(len(a.Bad.List()))
 	}
 	if problem != nil {
 		m.Problem, m.Hint = redoubt.Clip(strings.ReplaceAll(problem.Error(), "\n", "; "), 1000), redoubt.Hint(problem)

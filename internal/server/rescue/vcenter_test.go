@@ -72,7 +72,7 @@ func TestVMFailbackSurvivesKills(t *testing.T) {
 	v.run(false, "no host can run the VM", allSteps+" --create-vm --dry-run")
 	v.sim.SetFaults(vcentertest.Faults{})
 	v.run(true, "default storage policy", allSteps+" --create-vm --dry-run")
-	if out, err := v.onTerminal(allSteps, "no").Output(); err == nil || !strings.Contains(string(out), "Create VM /DC0/vm/srv1 again?") || len(v.sim.VMs()) != 1 {
+	if out, err := v.onTerminal(allSteps, "no").Output(); err == nil || !strings.Contains(string(out), "create VM /DC0/vm/srv1 again only if") || len(v.sim.VMs()) != 1 {
 		t.Fatalf("the command must ask before it creates the VM: %v\n%s", err, out)
 	}
 	n := v.nodes[0]

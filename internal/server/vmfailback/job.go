@@ -46,6 +46,7 @@ type Job struct {
 	GroupUUID string          `json:"group_uuid"`
 	Failover  redoubt.Epoch   `json:"failover"` // see Group.Failover
 	By        string          `json:"by"`
+	Accepted  []string        `json:"accepted,omitempty"` // the consequences that By has accepted
 	Node      redoubt.NodeID  `json:"node"`
 	Step      Step            `json:"step"`
 

@@ -73,7 +73,7 @@ var table = map[string]Call{
 	"MoveProduction":      {By: node, Op: "move the production disks of", Forward: forward(ToNamedNode, client.MoveProduction), Loss: DestroysNothing, Safeguard: PartOfFailover, Command: "failover move"},
 	"CancelFailover": {By: node, Op: "cancel the failover of", Forward: forward(ToWriter, client.CancelFailover), Loss: Assessed, Safeguard: PartOfFailover, Urgent: true, Command: "failover cancel",
 		Variant: &Variant{When: forced, By: stoppedHost, Op: "re-enable writes to group"}},
-	"ReverseReplicate":  {By: node, Op: "start reverse replication of", Forward: forward(ToWriter, client.ReverseReplicate), Loss: KeepsReplaced, Safeguard: PartOfFailover, Command: "reverse"},
+	"ReverseReplicate":  {By: node, Op: "start reverse replication of", Forward: forward(ToWriter, client.ReverseReplicate), Loss: Assessed, Safeguard: PartOfFailover, Command: "reverse"},
 	"Failback":          {By: node, Op: "start the failback of", Forward: forward(ToWriter, client.Failback), Loss: Assessed, Safeguard: PartOfFailover, Urgent: true, Command: "failback"},
 	"StartVMFailback":   {By: node, Op: "start the failback of", Forward: forward(ToWriter, client.StartVMFailback), Loss: Assessed, Safeguard: PartOfFailover, Urgent: true, Command: "failback"}, // The caller never sees the rescue token.
 	"Rollback":          {By: node, Op: "roll back group", Loss: Assessed, Safeguard: PartOfFailover, Urgent: true, Command: "rollback"},
@@ -84,7 +84,7 @@ var table = map[string]Call{
 	"GetJob":            {By: node, Op: "show a job of"},
 	"CancelJob":         {By: node, Op: "cancel a job of", Loss: DestroysNothing, Safeguard: PartOfFailover, Command: "job cancel"},
 
-	"StartMachine":        {By: node, Op: "start the VM of", Forward: forward(ToExportNode, client.StartMachine), Loss: DestroysNothing, Safeguard: PartOfFailover, Urgent: true, Command: "vm start"},
+	"StartMachine":        {By: node, Op: "start the VM of", Forward: forward(ToExportNode, client.StartMachine), Loss: Assessed, Safeguard: PartOfFailover, Urgent: true, Command: "vm start"},
 	"GetPlacement":        {By: node, Op: "find the VM of"},
 	"GetScreenshot":       {By: node, Op: "take a screenshot of"},
 	"MapMachines":         {By: node, Op: "change the VM mapping", Loss: DestroysNothing, Safeguard: PartOfFailover, Command: "vm map"},
@@ -215,7 +215,7 @@ var table = map[string]Call{
 	"StartPlan":        {By: node, Op: "start plan", Loss: Assessed, Safeguard: PartOfFailover, Urgent: true, Object: "plan", Command: "plan run"},
 	"GetPlanRun":       {By: node, Op: "show run"},
 	"ConfirmPlanStep":  {By: node, Op: "confirm a step of the recovery plan run", Loss: DestroysNothing, Safeguard: PartOfFailover, Urgent: true, Object: "plan", Command: "plan confirm"},
-	"CancelPlanRun":    {By: node, Op: "cancel run", Loss: DestroysNothing, Safeguard: PartOfFailover, Object: "plan", Command: "plan cancel"},
+	"CancelPlanRun":    {By: node, Op: "cancel run", Loss: Assessed, Safeguard: PartOfFailover, Object: "plan", Command: "plan cancel"},
 	"ResumePlanRun":    {By: node, Op: "resume run", Loss: Assessed, Safeguard: PartOfFailover, Object: "plan", Command: "plan resume"},
 	"CleanupPlanRun":   {By: node, Op: "clean up run", Loss: Assessed, Safeguard: PartOfFailover, Object: "plan", Command: "plan cleanup"},
 	"RunPlanScript":    {By: anyDaemon, Quorum: QuorumUnused, Loss: DestroysNothing, Safeguard: PartOfFailover, Urgent: true},

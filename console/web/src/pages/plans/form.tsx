@@ -23,6 +23,12 @@ export function PlanForm() {
       options: kinds,
       help: "These may not wait for a confirmation.",
     },
+    accept: {
+      label: "Accepted without asking",
+      kind: "words",
+      options: { clients: "Clients", writes: "Writes", irreversible: "Irreversible steps" },
+      help: "Runs may cut off clients, lose writes or take irreversible steps, if those are listed here.",
+    },
   };
   return (
     <>
