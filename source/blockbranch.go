@@ -1,7 +1,6 @@
 package source
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -137,7 +136,7 @@ func (br *branches) nextRecord(d redoubt.DiskID, e redoubt.Extent, buf []byte) (
 	}
 	p := buf[:min(e.Len, uint64(len(buf)))]
 	err := br.disks.ReadCurrent(d, p, e.Off)
-	if w.Extent.Len = uint64(len(p)); p[0] != 0 || !bytes.Equal(p[:len(p)-1], p[1:]) {
+	if w.Extent.Len = uint64(len(p)); !onlyZeros(p) {
 		w.Kind = redoubt.KindWrite
 	}
 	return w, err

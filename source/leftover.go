@@ -30,7 +30,7 @@ func (c *Config) leftover(name redoubt.GroupID, id identity) error {
 	}
 	return &redoubt.Error{Op: "check the leftover journal of group", Object: string(name), Err: why,
 		Hint: fmt.Sprintf("do not use the images yet. To apply the writes to the images, temporarily configure or create group %s again with the same disks; once redoubtd serves those disks, you can remove the group. "+
-			"If the images were changed in the meantime, or to discard the writes, remove %s instead", name, c.groupDir(name))}
+			"An image that was changed in the meantime is kept, and the writes become a branch. To discard the writes, remove %s instead", name, c.groupDir(name))}
 }
 
 // findLeftovers looks at the folders of groups that this host does not run.

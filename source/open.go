@@ -113,6 +113,9 @@ func (g *Group) open(o *opening) (err error) {
 	if err := g.interference.open(o); err != nil {
 		return err
 	}
+	if err := g.guardImages(o); err != nil {
+		return err
+	}
 	if err := o.checkImages(); err != nil {
 		return err
 	}

@@ -60,6 +60,9 @@ func (h *Host) Remove(ctx context.Context, id redoubt.GroupID, by string, force 
 		out.Altered = cmp.Or(outdated, g.imagesOutdated(), g.imagesAltered())
 		out.Unapplied = errors.Join(out.Unapplied, g.closeForGood(), g.disks.Err())
 	}
+	if out.Unapplied != nil {
+		out.Unapplied = errors.Join(out.Unapplied, h.cfg.noteRemoval(id))
+	}
 	h.findLeftovers()
 	return out, nil
 }
