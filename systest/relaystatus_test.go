@@ -12,6 +12,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo"
 	"github.com/redoubt-dr/redoubt/demo/site"
+	"github.com/redoubt-dr/redoubt/internal/disk/branchid"
 )
 
 // statusMatches waits until the text of a daemon's status has this pattern.
@@ -74,15 +75,42 @@ func TestStatusAndFailoverTellOfTheRelay(t *testing.T) {
 	f.must(f.site.Call(f.ctx, t1, r, "failover", "unplanned", patient.site.Group, "--wait-for-relay", "5m"))
 	patient.judge(r.Export.Disks, patient.head())
 
-	left := "s1/" + hasty.site.Group
-	f.statusMatches(relay, "redoubt relay remove "+left)
-	f.refusal(t1, "not a relay", "relay", "drop", left)
-	dropped := &adminv1.DropSpoolResponse{}
-	f.must(f.site.Call(f.ctx, relay, dropped, "relay", "drop", left, "--force"))
-	if dropped.Bytes == 0 {
-		t.Error("nothing was dropped")
+	// The other host's writes arrive late, and become a branch.
+	id := hasty.relayedBranch(t1)
+	f.wait(relay, "an empty relay", func(st *adminv1.GetStatusResponse, _ *adminv1.Group) error {
+		if spools := st.Relays[0].Spools; len(spools) > 0 {
+			return fmt.Errorf("the spools are %v", spools)
+		}
+		return nil
+	})
+	receipt := &adminv1.GetLossReceiptResponse{}
+	f.must(f.site.Call(f.ctx, t1, receipt, "failover", "receipt", hasty.site.Group))
+	if receipt.GetReceipt().GetBranchWrites()[id] == 0 {
+		t.Errorf("the receipt does not name branch %s: %v", id, receipt)
 	}
+	test := &adminv1.TestFailoverResponse{}
+	f.must(f.site.Call(f.ctx, t1, test, "failover", "test", hasty.site.Group, "--branch", id))
+	hasty.judge(test.Export.Disks, hasty.head())
+	f.refusal(t1, "not a relay", "relay", "drop", "s1/"+hasty.site.Group)
 	f.statusMatches(relay, "relay1 +Normal")
+}
+
+// relayedBranch waits until a branch has all writes that the relay held at the failover, and returns its ID.
+func (b *bed) relayedBranch(n *site.Node) (id string) {
+	b.Helper()
+	b.wait(n, "the relay's writes in a branch", func(*adminv1.GetStatusResponse, *adminv1.Group) error {
+		list := &adminv1.ListBranchesResponse{}
+		if err := b.site.Call(b.ctx, n, list, "branch", "list", b.site.Group); err != nil {
+			return err
+		}
+		for _, branch := range list.Branches {
+			if id = branch.Id; branchid.Parse(id).Relayed() && branch.HeadLsn >= uint64(b.head().LSN) {
+				return nil
+			}
+		}
+		return fmt.Errorf("the branches are %v", list.Branches)
+	})
+	return id
 }
 
 // undelivered waits until n knows that a relay has all writes, and returns the bytes that are not delivered.

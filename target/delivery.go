@@ -18,6 +18,9 @@ func (c *handshake) deliver(ctx, conn context.Context) (w ship.Welcome, _ ship.S
 	if c.g, err = c.history.CurrentGroup(ctx, h.Group); err != nil {
 		return w, nil, err
 	}
+	if keep := c.lateKeeper.Load(); keep != nil && c.isLate() {
+		return c.deliverLate(ctx, conn, *keep)
+	}
 	if c.g.Owner != c.self {
 		w, err = c.redirect(&c.g)
 		return w, nil, err

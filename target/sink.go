@@ -3,6 +3,7 @@ package target
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -31,6 +32,7 @@ type sink struct {
 	maxGroups int // per host
 
 	firstEpoch func(catalog.Group) redoubt.Epoch
+	lateKeeper *atomic.Pointer[LateKeeper]
 }
 
 // Hello answers a sender in four steps: identify finds its group and checks that it is not a copy

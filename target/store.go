@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -53,6 +54,8 @@ type Store struct {
 	leases  *thin.Leases
 	locks   *lockGuard
 	sweeper *sumSweeper
+
+	lateKeeper atomic.Pointer[LateKeeper]
 }
 
 // Open opens the node's store and starts to follow the catalog. The caller
@@ -190,7 +193,8 @@ func (s *Store) Close() error {
 
 // Sink accepts the streams of the groups that this node owns.
 func (s *Store) Sink() ship.Sink {
-	return &sink{localNode: s.localNode, streams: &s.streams, ingest: s.ingest, hosts: s.hostGuard, operator: s.operator, k: s.o.K, m: s.o.M, maxGroups: s.o.GroupsEach, firstEpoch: s.o.FirstEpoch}
+	return &sink{localNode: s.localNode, streams: &s.streams, ingest: s.ingest, hosts: s.hostGuard, operator: s.operator, k: s.o.K, m: s.o.M, maxGroups: s.o.GroupsEach,
+		firstEpoch: s.o.FirstEpoch, lateKeeper: &s.lateKeeper}
 }
 
 // Scrub returns the progress of the scrub.

@@ -1,10 +1,8 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -17,38 +15,27 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
-const (
-	offeredWait  = 24 * time.Hour   // for an operator who has said yes
-	firstReports = 20 * time.Second // so long after its start a node has heard the relays that reach it
-)
+// firstReports is how long after its start a node has heard the relays that reach it.
+const firstReports = 20 * time.Second
 
-// relayWait lets relays deliver the writes of a lost host, which a failover would fence out.
+// relayWait lets relays deliver the writes of a lost host before a failover, so that the production
+// disks have them. Writes that arrive later become a branch.
 type relayWait struct {
 	*app
 	limit time.Duration
 }
 
 func (r *relayWait) flag(c *cobra.Command) {
-	c.Flags().DurationVar(&r.limit, "wait-for-relay", 0, "before an unplanned failover, wait up to this long for relays to deliver their writes; on timeout, exit with 5 and change nothing")
+	c.Flags().DurationVar(&r.limit, "wait-for-relay", 0, "before an unplanned failover, wait up to this long for relays to deliver their writes, which otherwise become a branch; on timeout, exit with 5 and change nothing")
 }
 
-// before waits for the relays of these groups if the flag says so, or the operator when asked.
-// Otherwise it returns what a script should be warned of.
+// before waits for the relays of these groups if the flag says so. Otherwise it returns what they hold.
 func (r *relayWait) before(ctx context.Context, groups ...string) (left []string, _ error) {
 	if r.limit > 0 {
 		return nil, r.wait(ctx, groups)
 	}
 	st, _ := r.look(ctx, groups) // the failover itself says what is wrong
-	if left = leftAtRelays(st); len(left) == 0 || !r.interactive() {
-		return left, nil
-	}
-	fmt.Fprintf(r.err, "%s.\nWrites that a relay holds cannot be delivered after the failover.\nType \"wait\" to wait for their delivery, or press Enter to fail over now: ", strings.Join(left, ".\n"))
-	answer, _ := bufio.NewReader(os.Stdin).ReadString('\n')
-	if strings.TrimSpace(answer) == "" {
-		return nil, nil
-	}
-	r.limit = offeredWait
-	return nil, r.wait(ctx, groups)
+	return leftAtRelays(st), nil
 }
 
 // wait returns when each relay has reported again, and all that it had then is committed.

@@ -44,7 +44,7 @@ type GroupStatus struct {
 	HeldBy   string // the limit that holds it back at present, if one does
 	Full     bool   // the host waits for room
 	Refused  string // why the secondary takes nothing at present
-	Stranded bool   // it never will: the writes stay until they are dropped
+	Stranded bool   // not even as a branch: the writes stay until they are dropped
 }
 
 // Status returns a snapshot.

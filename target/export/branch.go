@@ -116,7 +116,8 @@ func (br *branches) openBranch(ctx context.Context, spec Spec, tail Tail) (*Inst
 		if err := tail.Read(ctx, func(ws []redoubt.Write) error { return in.disks.Replicate(spec.Epoch, onDisks(ws, spec.Disks)) }); err != nil {
 			return err
 		}
-		if head := in.journal.Head().LSN; head != max(tail.Head, spec.Point.LSN) {
+		head, want := in.journal.Head().LSN, max(tail.Head, spec.Point.LSN)
+		if grown := head > want && branchid.Parse(tail.ID).Relayed(); head != want && !grown {
 			return &redoubt.Error{Op: "open branch", Object: string(spec.Group) + "/" + tail.ID, Err: fmt.Errorf("the writes of the branch end at LSN %d instead of %d: %w", head, tail.Head, redoubt.ErrGap)}
 		}
 		if err := in.journal.Sync(ctx, in.journal.Head().LSN); err != nil {

@@ -174,6 +174,7 @@ func Open(o Options) (*Manager, error) {
 	o.Store.Peers().Handle(methodKept, m.answerKept)
 	o.Store.Retention().KeepFrom(m.takeoverFloor)
 	o.Store.Peers().TellFaults(m.ownFaults)
+	o.Store.KeepLateWrites(m.keepLate)
 	o.Store.TellSpare(func() uint64 { return m.spareBytes() + m.keptBytes() })
 	return m, nil
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -28,8 +29,10 @@ import (
 //
 // The folders are the truth. A document in the catalog describes each of them, so that every node
 // can report it, also while its holder is down. To an operator, such a folder is a branch.
+//
+// The writes that a relay delivers after a failover are kept in the same way (late.go).
 
-// Unstored describes acknowledged writes that only the folder of a former production has.
+// Unstored describes acknowledged writes that are in no recovery point, and that a node keeps in a folder.
 type Unstored struct {
 	ID        string           `json:"id"`
 	Group     redoubt.GroupID  `json:"group"`
@@ -58,6 +61,23 @@ type Unstored struct {
 // Epoch returns the epoch of the writes. After is in an earlier one if none of them was stored.
 func (u *Unstored) Epoch() redoubt.Epoch { return branchid.Parse(u.ID).Epoch }
 
+// Relayed reports whether the writes are a host's, which a relay has delivered after a failover.
+func (u *Unstored) Relayed() bool { return branchid.Parse(u.ID).Relayed() }
+
+// count adds the journal's writes that follow an LSN.
+func (u *Unstored) count(j *journal.Journal, after redoubt.LSN) error {
+	if u.Head = j.Head().LSN; u.Head <= after {
+		return nil
+	}
+	return j.Visit(after+1, func(w *redoubt.Write) error {
+		if changesDisk(w) || w.Kind == redoubt.KindCopy && len(w.Data) > 0 {
+			u.Writes, u.Bytes = u.Writes+1, u.Bytes+w.Extent.Len
+			u.FirstTime, u.LastTime = cmp.Or(u.FirstTime, w.Time), w.Time
+		}
+		return nil
+	})
+}
+
 // empty reports whether the history is known to have all the folder's writes.
 func (u *Unstored) empty() bool { return u.Writes == 0 && u.Problem == "" }
 
@@ -71,7 +91,8 @@ func IsUnstored(branch string) bool { return branchid.Parse(branch).Kind == bran
 // unstoredWrites keeps the folders of former productions whose writes are not all stored.
 type unstoredWrites struct {
 	*node
-	kept *keptCopies
+	kept    *keptCopies
+	misfits sync.Map // by lateSession: the error with which it was refused
 }
 
 // Unstored returns what all nodes of the site keep, sorted by ID.
@@ -197,16 +218,7 @@ func (uw *unstoredWrites) describe(dir string, s Spec) *Unstored {
 		if seen := lastStampedLSN(dir, s.Disks); seen > max(u.Head, u.After.LSN) {
 			return fmt.Errorf("the journal ends at LSN %d, but the disk files have writes up to LSN %d", u.Head, seen)
 		}
-		if u.Head <= u.After.LSN {
-			return nil
-		}
-		return j.Replay(u.After.LSN+1, func(w *redoubt.Write) error {
-			if changesDisk(w) {
-				u.Writes, u.Bytes = u.Writes+1, u.Bytes+w.Extent.Len
-				u.FirstTime, u.LastTime = cmp.Or(u.FirstTime, w.Time), w.Time
-			}
-			return nil
-		})
+		return u.count(j, u.After.LSN)
 	})
 	neverServed := errors.Is(err, redoubt.ErrNotFound) && !s.Opened && !hasAllocatedBlocks(dir)
 	if err != nil && !neverServed {
@@ -259,7 +271,7 @@ func (uw *unstoredWrites) publishUnstored(ctx context.Context) error {
 		}
 		if due {
 			err = errors.Join(err, uw.publish(ctx, dir))
-		} else if u != nil {
+		} else if u != nil && !u.Relayed() {
 			err = errors.Join(err, uw.markUnflushed(ctx, u))
 			if u.Problem == "" && u.Dir == dir {
 				uw.kept.keepBranch(dir)
@@ -275,6 +287,11 @@ func (uw *unstoredWrites) publish(ctx context.Context, dir string) error {
 		return err
 	}
 	defer unlock()
+	return uw.publishLocked(ctx, dir)
+}
+
+// publishLocked is publish for a caller that holds the folder's lock.
+func (uw *unstoredWrites) publishLocked(ctx context.Context, dir string) error {
 	if _, err := os.Stat(dir); err != nil {
 		return nil // it was dropped meanwhile
 	}
@@ -296,7 +313,16 @@ func (uw *unstoredWrites) publish(ctx context.Context, dir string) error {
 	} else if err != nil {
 		uw.o.Logger.Warn("cannot protect a recovery point from deletion; if the retention policy deletes it, the unreplicated writes saved in this branch can no longer be opened", "group", string(u.Group), "branch", u.ID, "err", err)
 	}
-	return uw.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) { return unstoredTable.Put(c, u.ID, u) })
+	return uw.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) { return uw.put(c, u) })
+}
+
+// put returns the change that stores u, unless another node has begun a relay's branch first.
+func (uw *unstoredWrites) put(c *catalog.Catalog, u *Unstored) ([]catalog.Document, error) {
+	old, _ := unstoredTable.Get(c, u.ID) // Put reports the error
+	if old != nil && old.Relayed() && old.Node != uw.o.ID {
+		return nil, fmt.Errorf("node %s keeps branch %s: %w", old.Node, u.ID, redoubt.ErrUnavailable)
+	}
+	return unstoredTable.Put(c, u.ID, u)
 }
 
 // UnstoredTail returns u in the form that TestBranch opens. It can be read at u.Node only.
@@ -322,15 +348,20 @@ func (uw *unstoredWrites) UnstoredTail(u *Unstored) (Tail, error) {
 		return uw.withJournal(dir, func(j *journal.Journal) error {
 			var batch []redoubt.Write
 			size := 0
-			return j.Replay(u.After.LSN+1, func(w *redoubt.Write) error {
-				batch, size = append(batch, *w), size+max(len(w.Data), redoubt.SectorSize)
-				if size < tailBatch && w.LSN < u.Head {
-					return ctx.Err()
+			err := j.Replay(u.After.LSN+1, func(w *redoubt.Write) error {
+				if size >= tailBatch && w.LSN != batch[len(batch)-1].LSN { // The parts of a copied extent share an LSN.
+					if err := fn(batch); err != nil {
+						return err
+					}
+					batch, size = nil, 0
 				}
-				full := batch
-				batch, size = nil, 0
-				return fn(full)
+				batch, size = append(batch, *w), size+max(len(w.Data), redoubt.SectorSize)
+				return ctx.Err()
 			})
+			if err != nil || len(batch) == 0 {
+				return err
+			}
+			return fn(batch)
 		})
 	}}, nil
 }

@@ -222,6 +222,11 @@ func (s *branches) GetLossReceipt(ctx context.Context, r *adminv1.GetLossReceipt
 	}
 	site := receipt.Site{Catalog: s.target.Node.Catalog(), Writes: s.target.Store.History().Writes, Changed: s.target.Store.History().Changed,
 		AskHost: askHost, Branches: s.savedWrites, Logger: s.node.Logger}
+	for _, u := range s.target.Exports.Unstored() {
+		if u.UUID == g.UUID && u.Relayed() {
+			site.Relayed = append(site.Relayed, receipt.Branch{ID: u.ID, Epoch: u.Epoch(), Writes: u.Writes})
+		}
+	}
 	site.Moves = movesOf(site.Catalog, g)
 	return site.Receipt(ctx, g, r.GetMaxWrites())
 }

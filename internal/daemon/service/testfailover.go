@@ -60,10 +60,14 @@ func (t *Target) testWarnings(ctx context.Context, in *export.Instance) []string
 		return slices.Concat(in.Warnings, t.contentWarnings(ctx, in.Group, in.Point))
 	}
 	warnings := t.pointWarnings(ctx, in.Group, in.Point)
-	switch branchid.Parse(in.Branch).Kind {
+	id := branchid.Parse(in.Branch)
+	if id.Relayed() && t.Node.Catalog().OnlyCuts(in.Group, id.Epoch) {
+		warnings = append(warnings, "branch "+in.Branch+" may not be a state that the disks ever had: the relay may have only a part of the last snapshot")
+	}
+	switch id.Kind {
 	case branchid.Partial:
 		warnings = append(warnings, "branch "+in.Branch+" may not be a state that the disks ever had: the host's image was replaced or changed, "+
-			"so the branch has only the writes that were left in its journal, on top of the failover's recovery point")
+			"so the branch has only the writes that were left in its journal, on top of a recovery point")
 	case branchid.Differing:
 		warnings = append(warnings, "branch "+in.Branch+" may contain damage: it has blocks of the host's images that may have been changed outside Redoubt")
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 
-// This file presents the writes that only a former production has (export.Unstored) as branches.
+// This file presents the writes that nodes keep outside the history (export.Unstored) as branches.
 
 func unstoredBranch(u *export.Unstored) *adminv1.Branch {
 	return &adminv1.Branch{Id: u.ID, KeptBy: catalog.TargetWriter(u.Node), Epoch: uint64(u.After.Epoch), AfterLsn: uint64(u.After.LSN), HeadLsn: uint64(max(u.Head, u.After.LSN)),
@@ -127,6 +127,9 @@ func (s *assessor) unstoredReasons(u *export.Unstored) []health.Reason {
 func unstoredReason(u *export.Unstored) health.Reason {
 	if u.Problem != "" {
 		return health.UnstoredWritesDamaged.For(u.Group, u.Node, u.ID, u.Problem, u.Dir)
+	}
+	if u.Relayed() {
+		return health.RelayedWrites.For(u.Group, u.Writes, admin.FormatSize(u.Bytes), u.Node, u.ID)
 	}
 	if u.Unflushed {
 		return health.UnflushedWrites.For(u.Group, u.Node, u.Writes, u.ID)

@@ -60,7 +60,7 @@ func (s *relays) traceWays(groups []*adminv1.Group) {
 	}
 }
 
-// leftAtRelays warns of the writes that an unplanned failover is about to fence out.
+// leftAtRelays warns of the writes that the production disks will lack after an unplanned failover.
 func (s *failovers) leftAtRelays(id redoubt.GroupID) (warnings []string) {
 	c, _ := s.target.Node.Catalog().Group(id)
 	g := &adminv1.Group{Id: string(id), Uuid: c.UUID, Epoch: uint64(c.Epoch), Source: c.Source, Writer: c.Writer, Committed: admin.FromPosition(c.Committed)}
@@ -68,7 +68,7 @@ func (s *failovers) leftAtRelays(id redoubt.GroupID) (warnings []string) {
 	g.Link = &adminv1.Link{Connected: time.Since(contact) < contactFresh, LastContact: stamp(contact)}
 	g.Way = s.board.AtSite(g)
 	for _, left := range admin.LeftAtRelays(g) {
-		warnings = append(warnings, left+"; fail over with --wait-for-relay to have the relay deliver these writes first")
+		warnings = append(warnings, left+"; they are saved as a branch when the relay delivers them, but only a failover with --wait-for-relay puts them on the production disks")
 	}
 	return warnings
 }

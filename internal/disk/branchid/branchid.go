@@ -6,12 +6,15 @@
 //	EPOCH-after-LSN-differing-N   Differing
 //	EPOCH-after-LSN-partial-N     Partial
 //	unstored-EPOCH-RANDOM         Unstored
+//	unstored-EPOCH-relay-HASH     Unstored, delivered by a relay after the epoch ended
 package branchid
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"regexp"
 	"strconv"
+	"strings"
 
 	"github.com/redoubt-dr/redoubt"
 )
@@ -24,7 +27,7 @@ const (
 	Ordinary  Kind = "other"     // a host's writes that a failover left behind
 	Differing Kind = "differing" // blocks of a host's images that may not have come from a client
 	Partial   Kind = "partial"   // a host's writes, on another point than they were made on
-	Unstored  Kind = "unstored"  // writes to production disks that only their node has
+	Unstored  Kind = "unstored"  // writes that are in no recovery point, and that a node keeps
 )
 
 // ID identifies a branch within its group.
@@ -76,3 +79,14 @@ func (id ID) String() string {
 
 // AtHost reports whether the ID is that of a branch that a host keeps.
 func (id ID) AtHost() bool { return id.Kind != "" && id.Kind != Unstored }
+
+const relayPrefix = "relay-"
+
+// OfRelay returns the ID of the branch for the late writes of one epoch of the group with that UUID.
+func OfRelay(uuid string, e redoubt.Epoch) ID {
+	sum := sha256.Sum256([]byte(uuid))
+	return ID{Kind: Unstored, Epoch: e, Serial: fmt.Sprintf("%s%x", relayPrefix, sum[:5])}
+}
+
+// Relayed reports whether the ID is one that OfRelay returns.
+func (id ID) Relayed() bool { return id.Kind == Unstored && strings.HasPrefix(id.Serial, relayPrefix) }

@@ -54,3 +54,20 @@ func countBranches(out *adminv1.LossReceipt, lineage redoubt.Lineage, failover r
 		}
 	}
 }
+
+// addRelayed names the branch with the lost writes that survived on a relay. They raise the lower
+// bound until the host has reported its own count.
+func addRelayed(out *adminv1.LossReceipt, branches []Branch) {
+	for _, b := range branches {
+		if uint64(b.Epoch) != out.GetOldHead().GetEpoch() || b.Writes == 0 {
+			continue
+		}
+		if out.BranchWrites == nil {
+			out.BranchWrites = map[string]uint64{}
+		}
+		out.BranchWrites[b.ID] = b.Writes
+		if !out.Complete && b.Writes > out.Records+out.GivenUp {
+			out.Records = b.Writes - out.GivenUp
+		}
+	}
+}

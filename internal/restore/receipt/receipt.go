@@ -38,6 +38,8 @@ type Site struct {
 	AskHost func(context.Context, *adminv1.GetLossReceiptRequest) (*adminv1.GetLossReceiptResponse, error)
 	// Branches lists the writes that hosts and nodes have saved. It may be nil.
 	Branches func(context.Context, catalog.Group) []Branch
+	// Relayed are the branches with writes that relays have delivered after a failover.
+	Relayed []Branch
 	// Moves are the epochs that only moved the group's production to another node.
 	Moves  Moves
 	Logger *slog.Logger
@@ -132,6 +134,7 @@ func (s Site) Receipt(ctx context.Context, g catalog.Group, maxWrites uint32) (*
 		defer cancel()
 		countBranches(out, g.Lineage, failover, s.Branches(ctx, g))
 	}
+	addRelayed(out, s.Relayed)
 	out.OldHeadTime = oldHeadTime(g, out.OldHead.GetLsn())
 	addJobs(out, s.Catalog, id)
 	return &adminv1.GetLossReceiptResponse{Receipt: out}, nil

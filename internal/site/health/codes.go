@@ -194,6 +194,9 @@ var (
 	UnflushedWrites = UnstoredWrites.variant(Warning,
 		"node {node} has kept {count} writes to {group} from before a takeover, in branch {branch}; the production disks already have every flushed write",
 		"unless an application relies on writes that it did not flush, run redoubt branch remove {group} {branch}")
+	RelayedWrites = UnstoredWrites.variant(Warning,
+		"a relay has delivered {count} writes to {group} ({size}) too late to become recovery points; node {node} keeps them in branch {branch}",
+		"to open the disks with these writes, run redoubt failover test {group} --branch {branch}; to delete the writes, run redoubt branch remove {group} {branch}")
 	UnstoredWritesDamaged = UnstoredWrites.variant(Warning,
 		"node {node} may have the only copy of acknowledged writes to {group}, in branch {branch}, which cannot be opened: {error}",
 		"the branch's files are in {directory} on that node; to delete the writes, run redoubt branch remove {group} {branch}")
@@ -504,7 +507,7 @@ var (
 		"replication waits until {time} for an unreachable relay that holds {count} writes",
 		"start the relay, or shorten relay_wait; when the wait is over, the host sends the changed blocks, and these writes get no recovery points")
 	RelayStranded = define("relay-stranded", Warning, "docs/guides/relays.md",
-		"relay {relay} holds {size} of writes to {name} that the secondary site will not accept{cause}",
+		"relay {relay} holds {size} of writes to {name} that the secondary site cannot keep, even as a branch{cause}",
 		"if you do not need these writes, run this on the relay: redoubt relay remove {host}/{name}")
 )
 
