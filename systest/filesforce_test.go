@@ -36,6 +36,15 @@ func TestRestoreSaysWhatItDoesAndLeaves(t *testing.T) {
 		exits 0 'still use the replaced files' host files restore g fs/www $good --force --allow-open; exec 7<&-
 		grep 'were kept: .*www/new"' said; grep page fs/www/a/index; [ $(stat -c %a:%u fs/www fs/www/a | uniq) = 755:0 ]
 		exits 0 '^removed .*www/new$' host files restore g fs/www $good --force --delete; [ "$(ls fs/www)" = a ]
+		host files cat g /a/www/new/file --at $(grep -o 'bookmark:before-restore-[0-9TZ]*' said) | grep added
+
+		echo unflushed >fs/www/late; exits 0 'previous files' host files restore g fs/www $good --force --delete
+		host files cat g /a/www/late --at $(grep -o 'bookmark:before-restore-[0-9TZ]*' said) | grep unflushed
+		host group pause g; echo only >fs/www/only
+		exits 0 'needs --yes' host files restore g fs/www $good --force --delete --dry-run
+		exits 4 'replication is paused' host files restore g fs/www $good --force --delete --yes=false; grep only fs/www/only
+		host files restore g fs/www/a $good --force --yes=false
+		exits 0 'not in a recovery point yet' host files restore g fs/www $good --force --delete --yes; host group resume g
 
 		withLog fs/db/app 'delete from n'; withLog fs/db/plain 'delete from n'
 		sync -f fs; host bookmark g emptied; await 'node files ls g --at bookmark:emptied'

@@ -24,7 +24,7 @@ import (
 // A new method needs an entry here, with the most destructive arguments that it accepts.
 var adminCalls = `
 GetStatus ListPoints WatchSite GetLagHistory GetReport GetTimeline ResolvePoint ListExports GetLossReceipt GetConfig
-ListFiles ReadFile ReadTree ListFileVersions RestoreFiles ReadPoint ListBookmarks GetRetention PlanRetention GetLockSettings
+ListFiles ReadFile ReadTree ListFileVersions RestoreFiles KeepLiveFiles ReadPoint ListBookmarks GetRetention PlanRetention GetLockSettings
 ListEvents VerifyEvents AcceptEvents ForwardEvents GetEventForwarding Diagnose DismissChecklistItem CheckReachability CheckFailover
 ListAlerts PutAlertChannel DeleteAlertChannel SetAlertTiming TestAlerts SetLink DeleteLink ListLinks
 StartMachine GetPlacement GetScreenshot MapMachines ListMachineMappings CheckMachines SetMachine ProbeMachine ListMachines ProtectMachine ReleaseMachine ListHostDisks

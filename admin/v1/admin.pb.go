@@ -4444,6 +4444,126 @@ func (x *AddBookmarkResponse) GetNotThawed() string {
 	return ""
 }
 
+type KeepLiveFilesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Path          []byte                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`    // on the host
+	Count         uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"` // of the entries there that will be replaced or removed
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepLiveFilesRequest) Reset() {
+	*x = KeepLiveFilesRequest{}
+	mi := &file_admin_v1_admin_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepLiveFilesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepLiveFilesRequest) ProtoMessage() {}
+
+func (x *KeepLiveFilesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_admin_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepLiveFilesRequest.ProtoReflect.Descriptor instead.
+func (*KeepLiveFilesRequest) Descriptor() ([]byte, []int) {
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *KeepLiveFilesRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *KeepLiveFilesRequest) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *KeepLiveFilesRequest) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+type KeepLiveFilesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Bookmark      string                 `protobuf:"bytes,1,opt,name=bookmark,proto3" json:"bookmark,omitempty"` // empty if none could be added
+	Position      *Position              `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	WhyNot        string                 `protobuf:"bytes,3,opt,name=why_not,json=whyNot,proto3" json:"why_not,omitempty"` // why it is no recovery point yet, which the request has accepted; empty if it is one
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepLiveFilesResponse) Reset() {
+	*x = KeepLiveFilesResponse{}
+	mi := &file_admin_v1_admin_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepLiveFilesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepLiveFilesResponse) ProtoMessage() {}
+
+func (x *KeepLiveFilesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_admin_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepLiveFilesResponse.ProtoReflect.Descriptor instead.
+func (*KeepLiveFilesResponse) Descriptor() ([]byte, []int) {
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *KeepLiveFilesResponse) GetBookmark() string {
+	if x != nil {
+		return x.Bookmark
+	}
+	return ""
+}
+
+func (x *KeepLiveFilesResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *KeepLiveFilesResponse) GetWhyNot() string {
+	if x != nil {
+		return x.WhyNot
+	}
+	return ""
+}
+
 // RetentionTier is what one tier of a policy holds.
 type RetentionTier struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4458,7 +4578,7 @@ type RetentionTier struct {
 
 func (x *RetentionTier) Reset() {
 	*x = RetentionTier{}
-	mi := &file_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_admin_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4470,7 +4590,7 @@ func (x *RetentionTier) String() string {
 func (*RetentionTier) ProtoMessage() {}
 
 func (x *RetentionTier) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_admin_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4483,7 +4603,7 @@ func (x *RetentionTier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionTier.ProtoReflect.Descriptor instead.
 func (*RetentionTier) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RetentionTier) GetName() string {
@@ -4536,7 +4656,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_admin_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4548,7 +4668,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_admin_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4561,7 +4681,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Pin) GetName() string {
@@ -4616,7 +4736,7 @@ type GetRetentionRequest struct {
 
 func (x *GetRetentionRequest) Reset() {
 	*x = GetRetentionRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_admin_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4628,7 +4748,7 @@ func (x *GetRetentionRequest) String() string {
 func (*GetRetentionRequest) ProtoMessage() {}
 
 func (x *GetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_admin_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4641,7 +4761,7 @@ func (x *GetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*GetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GetRetentionRequest) GetGroup() string {
@@ -4682,7 +4802,7 @@ type GetRetentionResponse struct {
 
 func (x *GetRetentionResponse) Reset() {
 	*x = GetRetentionResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_admin_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4694,7 +4814,7 @@ func (x *GetRetentionResponse) String() string {
 func (*GetRetentionResponse) ProtoMessage() {}
 
 func (x *GetRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_admin_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4707,7 +4827,7 @@ func (x *GetRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRetentionResponse.ProtoReflect.Descriptor instead.
 func (*GetRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *GetRetentionResponse) GetPolicy() string {
@@ -4832,7 +4952,7 @@ type PlanRetentionRequest struct {
 
 func (x *PlanRetentionRequest) Reset() {
 	*x = PlanRetentionRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_admin_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4844,7 +4964,7 @@ func (x *PlanRetentionRequest) String() string {
 func (*PlanRetentionRequest) ProtoMessage() {}
 
 func (x *PlanRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_admin_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4857,7 +4977,7 @@ func (x *PlanRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRetentionRequest.ProtoReflect.Descriptor instead.
 func (*PlanRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PlanRetentionRequest) GetGroup() string {
@@ -4886,7 +5006,7 @@ type RetentionReason struct {
 
 func (x *RetentionReason) Reset() {
 	*x = RetentionReason{}
-	mi := &file_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_admin_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4898,7 +5018,7 @@ func (x *RetentionReason) String() string {
 func (*RetentionReason) ProtoMessage() {}
 
 func (x *RetentionReason) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_admin_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4911,7 +5031,7 @@ func (x *RetentionReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionReason.ProtoReflect.Descriptor instead.
 func (*RetentionReason) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RetentionReason) GetReason() string {
@@ -4961,7 +5081,7 @@ type PlanRetentionResponse struct {
 
 func (x *PlanRetentionResponse) Reset() {
 	*x = PlanRetentionResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_admin_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4973,7 +5093,7 @@ func (x *PlanRetentionResponse) String() string {
 func (*PlanRetentionResponse) ProtoMessage() {}
 
 func (x *PlanRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_admin_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4986,7 +5106,7 @@ func (x *PlanRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRetentionResponse.ProtoReflect.Descriptor instead.
 func (*PlanRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PlanRetentionResponse) GetPolicy() string {
@@ -5076,7 +5196,7 @@ type SetRetentionRequest struct {
 
 func (x *SetRetentionRequest) Reset() {
 	*x = SetRetentionRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_admin_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5088,7 +5208,7 @@ func (x *SetRetentionRequest) String() string {
 func (*SetRetentionRequest) ProtoMessage() {}
 
 func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_admin_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5101,7 +5221,7 @@ func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SetRetentionRequest) GetGroup() string {
@@ -5129,7 +5249,7 @@ type SetRetentionResponse struct {
 
 func (x *SetRetentionResponse) Reset() {
 	*x = SetRetentionResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_admin_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5141,7 +5261,7 @@ func (x *SetRetentionResponse) String() string {
 func (*SetRetentionResponse) ProtoMessage() {}
 
 func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_admin_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5154,7 +5274,7 @@ func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionResponse.ProtoReflect.Descriptor instead.
 func (*SetRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SetRetentionResponse) GetPolicy() string {
@@ -5190,7 +5310,7 @@ type PinPointRequest struct {
 
 func (x *PinPointRequest) Reset() {
 	*x = PinPointRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_admin_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5202,7 +5322,7 @@ func (x *PinPointRequest) String() string {
 func (*PinPointRequest) ProtoMessage() {}
 
 func (x *PinPointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_admin_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5215,7 +5335,7 @@ func (x *PinPointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPointRequest.ProtoReflect.Descriptor instead.
 func (*PinPointRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *PinPointRequest) GetGroup() string {
@@ -5257,7 +5377,7 @@ type PinPointResponse struct {
 
 func (x *PinPointResponse) Reset() {
 	*x = PinPointResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_admin_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5269,7 +5389,7 @@ func (x *PinPointResponse) String() string {
 func (*PinPointResponse) ProtoMessage() {}
 
 func (x *PinPointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_admin_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5282,7 +5402,7 @@ func (x *PinPointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPointResponse.ProtoReflect.Descriptor instead.
 func (*PinPointResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PinPointResponse) GetPin() *Pin {
@@ -5316,7 +5436,7 @@ type UnpinPointRequest struct {
 
 func (x *UnpinPointRequest) Reset() {
 	*x = UnpinPointRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_admin_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5328,7 +5448,7 @@ func (x *UnpinPointRequest) String() string {
 func (*UnpinPointRequest) ProtoMessage() {}
 
 func (x *UnpinPointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_admin_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5341,7 +5461,7 @@ func (x *UnpinPointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPointRequest.ProtoReflect.Descriptor instead.
 func (*UnpinPointRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *UnpinPointRequest) GetGroup() string {
@@ -5368,7 +5488,7 @@ type UnpinPointResponse struct {
 
 func (x *UnpinPointResponse) Reset() {
 	*x = UnpinPointResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_admin_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5380,7 +5500,7 @@ func (x *UnpinPointResponse) String() string {
 func (*UnpinPointResponse) ProtoMessage() {}
 
 func (x *UnpinPointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_admin_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5393,7 +5513,7 @@ func (x *UnpinPointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPointResponse.ProtoReflect.Descriptor instead.
 func (*UnpinPointResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *UnpinPointResponse) GetHeld() *HeldRequest {
@@ -5422,7 +5542,7 @@ type HoldPointRequest struct {
 
 func (x *HoldPointRequest) Reset() {
 	*x = HoldPointRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_admin_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5434,7 +5554,7 @@ func (x *HoldPointRequest) String() string {
 func (*HoldPointRequest) ProtoMessage() {}
 
 func (x *HoldPointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_admin_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5447,7 +5567,7 @@ func (x *HoldPointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldPointRequest.ProtoReflect.Descriptor instead.
 func (*HoldPointRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *HoldPointRequest) GetGroup() string {
@@ -5487,7 +5607,7 @@ type HoldPointResponse struct {
 
 func (x *HoldPointResponse) Reset() {
 	*x = HoldPointResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_admin_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5499,7 +5619,7 @@ func (x *HoldPointResponse) String() string {
 func (*HoldPointResponse) ProtoMessage() {}
 
 func (x *HoldPointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_admin_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5512,7 +5632,7 @@ func (x *HoldPointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldPointResponse.ProtoReflect.Descriptor instead.
 func (*HoldPointResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *HoldPointResponse) GetPin() *Pin {
@@ -5531,7 +5651,7 @@ type AcceptLossRequest struct {
 
 func (x *AcceptLossRequest) Reset() {
 	*x = AcceptLossRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_admin_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5543,7 +5663,7 @@ func (x *AcceptLossRequest) String() string {
 func (*AcceptLossRequest) ProtoMessage() {}
 
 func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_admin_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5556,7 +5676,7 @@ func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossRequest.ProtoReflect.Descriptor instead.
 func (*AcceptLossRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AcceptLossRequest) GetGroup() string {
@@ -5575,7 +5695,7 @@ type AcceptLossResponse struct {
 
 func (x *AcceptLossResponse) Reset() {
 	*x = AcceptLossResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_admin_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5587,7 +5707,7 @@ func (x *AcceptLossResponse) String() string {
 func (*AcceptLossResponse) ProtoMessage() {}
 
 func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_admin_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5600,7 +5720,7 @@ func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossResponse.ProtoReflect.Descriptor instead.
 func (*AcceptLossResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *AcceptLossResponse) GetSegments() uint64 {
@@ -5619,7 +5739,7 @@ type ConfirmClockRequest struct {
 
 func (x *ConfirmClockRequest) Reset() {
 	*x = ConfirmClockRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_admin_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5631,7 +5751,7 @@ func (x *ConfirmClockRequest) String() string {
 func (*ConfirmClockRequest) ProtoMessage() {}
 
 func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_admin_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5644,7 +5764,7 @@ func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmClockRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ConfirmClockRequest) GetGroup() string {
@@ -5663,7 +5783,7 @@ type ConfirmClockResponse struct {
 
 func (x *ConfirmClockResponse) Reset() {
 	*x = ConfirmClockResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_admin_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5675,7 +5795,7 @@ func (x *ConfirmClockResponse) String() string {
 func (*ConfirmClockResponse) ProtoMessage() {}
 
 func (x *ConfirmClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_admin_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5688,7 +5808,7 @@ func (x *ConfirmClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockResponse.ProtoReflect.Descriptor instead.
 func (*ConfirmClockResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ConfirmClockResponse) GetClock() *timestamppb.Timestamp {
@@ -5709,7 +5829,7 @@ type ListExportsRequest struct {
 
 func (x *ListExportsRequest) Reset() {
 	*x = ListExportsRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_admin_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5721,7 +5841,7 @@ func (x *ListExportsRequest) String() string {
 func (*ListExportsRequest) ProtoMessage() {}
 
 func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_admin_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5734,7 +5854,7 @@ func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsRequest.ProtoReflect.Descriptor instead.
 func (*ListExportsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ListExportsRequest) GetGroup() string {
@@ -5767,7 +5887,7 @@ type ListExportsResponse struct {
 
 func (x *ListExportsResponse) Reset() {
 	*x = ListExportsResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_admin_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5779,7 +5899,7 @@ func (x *ListExportsResponse) String() string {
 func (*ListExportsResponse) ProtoMessage() {}
 
 func (x *ListExportsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_admin_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5792,7 +5912,7 @@ func (x *ListExportsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsResponse.ProtoReflect.Descriptor instead.
 func (*ListExportsResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ListExportsResponse) GetExports() []*Export {
@@ -5826,7 +5946,7 @@ type Export struct {
 
 func (x *Export) Reset() {
 	*x = Export{}
-	mi := &file_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_admin_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5838,7 +5958,7 @@ func (x *Export) String() string {
 func (*Export) ProtoMessage() {}
 
 func (x *Export) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_admin_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5851,7 +5971,7 @@ func (x *Export) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Export.ProtoReflect.Descriptor instead.
 func (*Export) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Export) GetId() string {
@@ -5973,7 +6093,7 @@ type Hydration struct {
 
 func (x *Hydration) Reset() {
 	*x = Hydration{}
-	mi := &file_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_admin_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5985,7 +6105,7 @@ func (x *Hydration) String() string {
 func (*Hydration) ProtoMessage() {}
 
 func (x *Hydration) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_admin_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5998,7 +6118,7 @@ func (x *Hydration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hydration.ProtoReflect.Descriptor instead.
 func (*Hydration) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Hydration) GetDoneBytes() uint64 {
@@ -6048,7 +6168,7 @@ type ReadPointRequest struct {
 
 func (x *ReadPointRequest) Reset() {
 	*x = ReadPointRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_admin_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6060,7 +6180,7 @@ func (x *ReadPointRequest) String() string {
 func (*ReadPointRequest) ProtoMessage() {}
 
 func (x *ReadPointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_admin_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6073,7 +6193,7 @@ func (x *ReadPointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPointRequest.ProtoReflect.Descriptor instead.
 func (*ReadPointRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ReadPointRequest) GetGroup() string {
@@ -6120,7 +6240,7 @@ type ReadPointResponse struct {
 
 func (x *ReadPointResponse) Reset() {
 	*x = ReadPointResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_admin_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6132,7 +6252,7 @@ func (x *ReadPointResponse) String() string {
 func (*ReadPointResponse) ProtoMessage() {}
 
 func (x *ReadPointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_admin_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6145,7 +6265,7 @@ func (x *ReadPointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPointResponse.ProtoReflect.Descriptor instead.
 func (*ReadPointResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ReadPointResponse) GetPart() isReadPointResponse_Part {
@@ -6217,7 +6337,7 @@ type PointHeader struct {
 
 func (x *PointHeader) Reset() {
 	*x = PointHeader{}
-	mi := &file_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_admin_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6229,7 +6349,7 @@ func (x *PointHeader) String() string {
 func (*PointHeader) ProtoMessage() {}
 
 func (x *PointHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_admin_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6242,7 +6362,7 @@ func (x *PointHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PointHeader.ProtoReflect.Descriptor instead.
 func (*PointHeader) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *PointHeader) GetPosition() *Position {
@@ -6291,7 +6411,7 @@ type PointData struct {
 
 func (x *PointData) Reset() {
 	*x = PointData{}
-	mi := &file_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_admin_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6303,7 +6423,7 @@ func (x *PointData) String() string {
 func (*PointData) ProtoMessage() {}
 
 func (x *PointData) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_admin_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6316,7 +6436,7 @@ func (x *PointData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PointData.ProtoReflect.Descriptor instead.
 func (*PointData) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *PointData) GetOff() uint64 {
@@ -6350,7 +6470,7 @@ type PointEnd struct {
 
 func (x *PointEnd) Reset() {
 	*x = PointEnd{}
-	mi := &file_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_admin_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6362,7 +6482,7 @@ func (x *PointEnd) String() string {
 func (*PointEnd) ProtoMessage() {}
 
 func (x *PointEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_admin_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6375,7 +6495,7 @@ func (x *PointEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PointEnd.ProtoReflect.Descriptor instead.
 func (*PointEnd) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *PointEnd) GetDataBytes() uint64 {
@@ -6403,7 +6523,7 @@ type TestFailoverRequest struct {
 
 func (x *TestFailoverRequest) Reset() {
 	*x = TestFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_admin_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6415,7 +6535,7 @@ func (x *TestFailoverRequest) String() string {
 func (*TestFailoverRequest) ProtoMessage() {}
 
 func (x *TestFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_admin_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6428,7 +6548,7 @@ func (x *TestFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestFailoverRequest.ProtoReflect.Descriptor instead.
 func (*TestFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *TestFailoverRequest) GetGroup() string {
@@ -6498,7 +6618,7 @@ type TestFailoverResponse struct {
 
 func (x *TestFailoverResponse) Reset() {
 	*x = TestFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_admin_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6510,7 +6630,7 @@ func (x *TestFailoverResponse) String() string {
 func (*TestFailoverResponse) ProtoMessage() {}
 
 func (x *TestFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_admin_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6523,7 +6643,7 @@ func (x *TestFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestFailoverResponse.ProtoReflect.Descriptor instead.
 func (*TestFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *TestFailoverResponse) GetExport() *Export {
@@ -6558,7 +6678,7 @@ type CleanupTestRequest struct {
 
 func (x *CleanupTestRequest) Reset() {
 	*x = CleanupTestRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_admin_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6570,7 +6690,7 @@ func (x *CleanupTestRequest) String() string {
 func (*CleanupTestRequest) ProtoMessage() {}
 
 func (x *CleanupTestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_admin_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6583,7 +6703,7 @@ func (x *CleanupTestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanupTestRequest.ProtoReflect.Descriptor instead.
 func (*CleanupTestRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *CleanupTestRequest) GetGroup() string {
@@ -6617,7 +6737,7 @@ type CleanupTestResponse struct {
 
 func (x *CleanupTestResponse) Reset() {
 	*x = CleanupTestResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_admin_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6629,7 +6749,7 @@ func (x *CleanupTestResponse) String() string {
 func (*CleanupTestResponse) ProtoMessage() {}
 
 func (x *CleanupTestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_admin_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6642,7 +6762,7 @@ func (x *CleanupTestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanupTestResponse.ProtoReflect.Descriptor instead.
 func (*CleanupTestResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *CleanupTestResponse) GetIds() []string {
@@ -6674,7 +6794,7 @@ type UnplannedFailoverRequest struct {
 
 func (x *UnplannedFailoverRequest) Reset() {
 	*x = UnplannedFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_admin_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6686,7 +6806,7 @@ func (x *UnplannedFailoverRequest) String() string {
 func (*UnplannedFailoverRequest) ProtoMessage() {}
 
 func (x *UnplannedFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_admin_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6699,7 +6819,7 @@ func (x *UnplannedFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnplannedFailoverRequest.ProtoReflect.Descriptor instead.
 func (*UnplannedFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *UnplannedFailoverRequest) GetGroup() string {
@@ -6765,7 +6885,7 @@ type UnplannedFailoverResponse struct {
 
 func (x *UnplannedFailoverResponse) Reset() {
 	*x = UnplannedFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_admin_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6777,7 +6897,7 @@ func (x *UnplannedFailoverResponse) String() string {
 func (*UnplannedFailoverResponse) ProtoMessage() {}
 
 func (x *UnplannedFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_admin_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6790,7 +6910,7 @@ func (x *UnplannedFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnplannedFailoverResponse.ProtoReflect.Descriptor instead.
 func (*UnplannedFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *UnplannedFailoverResponse) GetPromotion() *Promotion {
@@ -6848,7 +6968,7 @@ type ChangeRecoveryPointRequest struct {
 
 func (x *ChangeRecoveryPointRequest) Reset() {
 	*x = ChangeRecoveryPointRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_admin_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6860,7 +6980,7 @@ func (x *ChangeRecoveryPointRequest) String() string {
 func (*ChangeRecoveryPointRequest) ProtoMessage() {}
 
 func (x *ChangeRecoveryPointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_admin_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6873,7 +6993,7 @@ func (x *ChangeRecoveryPointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRecoveryPointRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRecoveryPointRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ChangeRecoveryPointRequest) GetGroup() string {
@@ -6923,7 +7043,7 @@ type ChangeRecoveryPointResponse struct {
 
 func (x *ChangeRecoveryPointResponse) Reset() {
 	*x = ChangeRecoveryPointResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_admin_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6935,7 +7055,7 @@ func (x *ChangeRecoveryPointResponse) String() string {
 func (*ChangeRecoveryPointResponse) ProtoMessage() {}
 
 func (x *ChangeRecoveryPointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_admin_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6948,7 +7068,7 @@ func (x *ChangeRecoveryPointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRecoveryPointResponse.ProtoReflect.Descriptor instead.
 func (*ChangeRecoveryPointResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ChangeRecoveryPointResponse) GetPromotion() *Promotion {
@@ -6989,7 +7109,7 @@ type CommitFailoverRequest struct {
 
 func (x *CommitFailoverRequest) Reset() {
 	*x = CommitFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_admin_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7001,7 +7121,7 @@ func (x *CommitFailoverRequest) String() string {
 func (*CommitFailoverRequest) ProtoMessage() {}
 
 func (x *CommitFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_admin_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7014,7 +7134,7 @@ func (x *CommitFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitFailoverRequest.ProtoReflect.Descriptor instead.
 func (*CommitFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *CommitFailoverRequest) GetGroup() string {
@@ -7041,7 +7161,7 @@ type CommitFailoverResponse struct {
 
 func (x *CommitFailoverResponse) Reset() {
 	*x = CommitFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_admin_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7053,7 +7173,7 @@ func (x *CommitFailoverResponse) String() string {
 func (*CommitFailoverResponse) ProtoMessage() {}
 
 func (x *CommitFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_admin_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7066,7 +7186,7 @@ func (x *CommitFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitFailoverResponse.ProtoReflect.Descriptor instead.
 func (*CommitFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *CommitFailoverResponse) GetPosition() *Position {
@@ -7093,7 +7213,7 @@ type MoveProductionRequest struct {
 
 func (x *MoveProductionRequest) Reset() {
 	*x = MoveProductionRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_admin_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7105,7 +7225,7 @@ func (x *MoveProductionRequest) String() string {
 func (*MoveProductionRequest) ProtoMessage() {}
 
 func (x *MoveProductionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_admin_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7118,7 +7238,7 @@ func (x *MoveProductionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveProductionRequest.ProtoReflect.Descriptor instead.
 func (*MoveProductionRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *MoveProductionRequest) GetGroup() string {
@@ -7147,7 +7267,7 @@ type MoveProductionResponse struct {
 
 func (x *MoveProductionResponse) Reset() {
 	*x = MoveProductionResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_admin_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7159,7 +7279,7 @@ func (x *MoveProductionResponse) String() string {
 func (*MoveProductionResponse) ProtoMessage() {}
 
 func (x *MoveProductionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_admin_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7172,7 +7292,7 @@ func (x *MoveProductionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveProductionResponse.ProtoReflect.Descriptor instead.
 func (*MoveProductionResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *MoveProductionResponse) GetFrom() string {
@@ -7223,7 +7343,7 @@ type Production struct {
 
 func (x *Production) Reset() {
 	*x = Production{}
-	mi := &file_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_admin_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7235,7 +7355,7 @@ func (x *Production) String() string {
 func (*Production) ProtoMessage() {}
 
 func (x *Production) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_admin_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7248,7 +7368,7 @@ func (x *Production) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Production.ProtoReflect.Descriptor instead.
 func (*Production) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Production) GetNode() string {
@@ -7333,7 +7453,7 @@ type CancelFailoverRequest struct {
 
 func (x *CancelFailoverRequest) Reset() {
 	*x = CancelFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_admin_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7345,7 +7465,7 @@ func (x *CancelFailoverRequest) String() string {
 func (*CancelFailoverRequest) ProtoMessage() {}
 
 func (x *CancelFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_admin_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7358,7 +7478,7 @@ func (x *CancelFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelFailoverRequest.ProtoReflect.Descriptor instead.
 func (*CancelFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *CancelFailoverRequest) GetGroup() string {
@@ -7386,7 +7506,7 @@ type CancelFailoverResponse struct {
 
 func (x *CancelFailoverResponse) Reset() {
 	*x = CancelFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_admin_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7398,7 +7518,7 @@ func (x *CancelFailoverResponse) String() string {
 func (*CancelFailoverResponse) ProtoMessage() {}
 
 func (x *CancelFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_admin_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7411,7 +7531,7 @@ func (x *CancelFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelFailoverResponse.ProtoReflect.Descriptor instead.
 func (*CancelFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *CancelFailoverResponse) GetState() string {
@@ -7445,7 +7565,7 @@ type ReverseReplicateRequest struct {
 
 func (x *ReverseReplicateRequest) Reset() {
 	*x = ReverseReplicateRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_admin_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7457,7 +7577,7 @@ func (x *ReverseReplicateRequest) String() string {
 func (*ReverseReplicateRequest) ProtoMessage() {}
 
 func (x *ReverseReplicateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_admin_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7470,7 +7590,7 @@ func (x *ReverseReplicateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReverseReplicateRequest.ProtoReflect.Descriptor instead.
 func (*ReverseReplicateRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ReverseReplicateRequest) GetGroup() string {
@@ -7502,7 +7622,7 @@ type ReverseReplicateResponse struct {
 
 func (x *ReverseReplicateResponse) Reset() {
 	*x = ReverseReplicateResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_admin_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7514,7 +7634,7 @@ func (x *ReverseReplicateResponse) String() string {
 func (*ReverseReplicateResponse) ProtoMessage() {}
 
 func (x *ReverseReplicateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_admin_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7527,7 +7647,7 @@ func (x *ReverseReplicateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReverseReplicateResponse.ProtoReflect.Descriptor instead.
 func (*ReverseReplicateResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ReverseReplicateResponse) GetDirtyBytes() uint64 {
@@ -7591,7 +7711,7 @@ type FailbackRequest struct {
 
 func (x *FailbackRequest) Reset() {
 	*x = FailbackRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_admin_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7603,7 +7723,7 @@ func (x *FailbackRequest) String() string {
 func (*FailbackRequest) ProtoMessage() {}
 
 func (x *FailbackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_admin_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7616,7 +7736,7 @@ func (x *FailbackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailbackRequest.ProtoReflect.Descriptor instead.
 func (*FailbackRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *FailbackRequest) GetGroup() string {
@@ -7660,7 +7780,7 @@ type StartVMFailbackRequest struct {
 
 func (x *StartVMFailbackRequest) Reset() {
 	*x = StartVMFailbackRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_admin_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7672,7 +7792,7 @@ func (x *StartVMFailbackRequest) String() string {
 func (*StartVMFailbackRequest) ProtoMessage() {}
 
 func (x *StartVMFailbackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_admin_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7685,7 +7805,7 @@ func (x *StartVMFailbackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartVMFailbackRequest.ProtoReflect.Descriptor instead.
 func (*StartVMFailbackRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *StartVMFailbackRequest) GetGroup() string {
@@ -7735,7 +7855,7 @@ type StartVMFailbackResponse struct {
 
 func (x *StartVMFailbackResponse) Reset() {
 	*x = StartVMFailbackResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_admin_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7747,7 +7867,7 @@ func (x *StartVMFailbackResponse) String() string {
 func (*StartVMFailbackResponse) ProtoMessage() {}
 
 func (x *StartVMFailbackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_admin_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7760,7 +7880,7 @@ func (x *StartVMFailbackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartVMFailbackResponse.ProtoReflect.Descriptor instead.
 func (*StartVMFailbackResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *StartVMFailbackResponse) GetFailback() *VMFailback {
@@ -7797,7 +7917,7 @@ type VMFailback struct {
 
 func (x *VMFailback) Reset() {
 	*x = VMFailback{}
-	mi := &file_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_admin_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7809,7 +7929,7 @@ func (x *VMFailback) String() string {
 func (*VMFailback) ProtoMessage() {}
 
 func (x *VMFailback) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_admin_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7822,7 +7942,7 @@ func (x *VMFailback) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VMFailback.ProtoReflect.Descriptor instead.
 func (*VMFailback) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *VMFailback) GetId() string {
@@ -7913,7 +8033,7 @@ type FailbackVM struct {
 
 func (x *FailbackVM) Reset() {
 	*x = FailbackVM{}
-	mi := &file_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_admin_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7925,7 +8045,7 @@ func (x *FailbackVM) String() string {
 func (*FailbackVM) ProtoMessage() {}
 
 func (x *FailbackVM) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_admin_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7938,7 +8058,7 @@ func (x *FailbackVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailbackVM.ProtoReflect.Descriptor instead.
 func (*FailbackVM) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *FailbackVM) GetName() string {
@@ -7966,7 +8086,7 @@ type RollbackRequest struct {
 
 func (x *RollbackRequest) Reset() {
 	*x = RollbackRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_admin_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7978,7 +8098,7 @@ func (x *RollbackRequest) String() string {
 func (*RollbackRequest) ProtoMessage() {}
 
 func (x *RollbackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_admin_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7991,7 +8111,7 @@ func (x *RollbackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackRequest.ProtoReflect.Descriptor instead.
 func (*RollbackRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *RollbackRequest) GetGroup() string {
@@ -8028,7 +8148,7 @@ type RollbackResponse struct {
 
 func (x *RollbackResponse) Reset() {
 	*x = RollbackResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_admin_v1_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8040,7 +8160,7 @@ func (x *RollbackResponse) String() string {
 func (*RollbackResponse) ProtoMessage() {}
 
 func (x *RollbackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_admin_v1_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8053,7 +8173,7 @@ func (x *RollbackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackResponse.ProtoReflect.Descriptor instead.
 func (*RollbackResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{92}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *RollbackResponse) GetPoint() string {
@@ -8106,7 +8226,7 @@ type FailbackResponse struct {
 
 func (x *FailbackResponse) Reset() {
 	*x = FailbackResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_admin_v1_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8118,7 +8238,7 @@ func (x *FailbackResponse) String() string {
 func (*FailbackResponse) ProtoMessage() {}
 
 func (x *FailbackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_admin_v1_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8131,7 +8251,7 @@ func (x *FailbackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailbackResponse.ProtoReflect.Descriptor instead.
 func (*FailbackResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *FailbackResponse) GetPosition() *Position {
@@ -8204,7 +8324,7 @@ type CheckFailoverRequest struct {
 
 func (x *CheckFailoverRequest) Reset() {
 	*x = CheckFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_admin_v1_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8216,7 +8336,7 @@ func (x *CheckFailoverRequest) String() string {
 func (*CheckFailoverRequest) ProtoMessage() {}
 
 func (x *CheckFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_admin_v1_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8229,7 +8349,7 @@ func (x *CheckFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckFailoverRequest.ProtoReflect.Descriptor instead.
 func (*CheckFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{94}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *CheckFailoverRequest) GetGroup() string {
@@ -8330,7 +8450,7 @@ type CheckFailoverResponse struct {
 
 func (x *CheckFailoverResponse) Reset() {
 	*x = CheckFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[95]
+	mi := &file_admin_v1_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8342,7 +8462,7 @@ func (x *CheckFailoverResponse) String() string {
 func (*CheckFailoverResponse) ProtoMessage() {}
 
 func (x *CheckFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[95]
+	mi := &file_admin_v1_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8355,7 +8475,7 @@ func (x *CheckFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckFailoverResponse.ProtoReflect.Descriptor instead.
 func (*CheckFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{95}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *CheckFailoverResponse) GetVm() *FailbackVM {
@@ -8413,7 +8533,7 @@ type FailoverCheck struct {
 
 func (x *FailoverCheck) Reset() {
 	*x = FailoverCheck{}
-	mi := &file_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_admin_v1_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8425,7 +8545,7 @@ func (x *FailoverCheck) String() string {
 func (*FailoverCheck) ProtoMessage() {}
 
 func (x *FailoverCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_admin_v1_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8438,7 +8558,7 @@ func (x *FailoverCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailoverCheck.ProtoReflect.Descriptor instead.
 func (*FailoverCheck) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{96}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *FailoverCheck) GetName() string {
@@ -8477,7 +8597,7 @@ type CheckReachabilityRequest struct {
 
 func (x *CheckReachabilityRequest) Reset() {
 	*x = CheckReachabilityRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_admin_v1_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8489,7 +8609,7 @@ func (x *CheckReachabilityRequest) String() string {
 func (*CheckReachabilityRequest) ProtoMessage() {}
 
 func (x *CheckReachabilityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_admin_v1_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8502,7 +8622,7 @@ func (x *CheckReachabilityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckReachabilityRequest.ProtoReflect.Descriptor instead.
 func (*CheckReachabilityRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{97}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{99}
 }
 
 type CheckReachabilityResponse struct {
@@ -8514,7 +8634,7 @@ type CheckReachabilityResponse struct {
 
 func (x *CheckReachabilityResponse) Reset() {
 	*x = CheckReachabilityResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_admin_v1_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8526,7 +8646,7 @@ func (x *CheckReachabilityResponse) String() string {
 func (*CheckReachabilityResponse) ProtoMessage() {}
 
 func (x *CheckReachabilityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_admin_v1_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8539,7 +8659,7 @@ func (x *CheckReachabilityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckReachabilityResponse.ProtoReflect.Descriptor instead.
 func (*CheckReachabilityResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{98}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *CheckReachabilityResponse) GetWarnings() []string {
@@ -8558,7 +8678,7 @@ type AddNodeRequest struct {
 
 func (x *AddNodeRequest) Reset() {
 	*x = AddNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_admin_v1_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8570,7 +8690,7 @@ func (x *AddNodeRequest) String() string {
 func (*AddNodeRequest) ProtoMessage() {}
 
 func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_admin_v1_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8583,7 +8703,7 @@ func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeRequest.ProtoReflect.Descriptor instead.
 func (*AddNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{99}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *AddNodeRequest) GetName() string {
@@ -8602,7 +8722,7 @@ type AddNodeResponse struct {
 
 func (x *AddNodeResponse) Reset() {
 	*x = AddNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_admin_v1_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8614,7 +8734,7 @@ func (x *AddNodeResponse) String() string {
 func (*AddNodeResponse) ProtoMessage() {}
 
 func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_admin_v1_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8627,7 +8747,7 @@ func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeResponse.ProtoReflect.Descriptor instead.
 func (*AddNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{100}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *AddNodeResponse) GetNode() *ClusterNode {
@@ -8647,7 +8767,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[101]
+	mi := &file_admin_v1_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8659,7 +8779,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[101]
+	mi := &file_admin_v1_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8672,7 +8792,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{101}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *DrainNodeRequest) GetName() string {
@@ -8698,7 +8818,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[102]
+	mi := &file_admin_v1_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8710,7 +8830,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[102]
+	mi := &file_admin_v1_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8723,7 +8843,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{102}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *DrainNodeResponse) GetNode() *ClusterNode {
@@ -8744,7 +8864,7 @@ type ReplaceNodeRequest struct {
 
 func (x *ReplaceNodeRequest) Reset() {
 	*x = ReplaceNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[103]
+	mi := &file_admin_v1_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8756,7 +8876,7 @@ func (x *ReplaceNodeRequest) String() string {
 func (*ReplaceNodeRequest) ProtoMessage() {}
 
 func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[103]
+	mi := &file_admin_v1_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8769,7 +8889,7 @@ func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{103}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ReplaceNodeRequest) GetOld() string {
@@ -8802,7 +8922,7 @@ type ReplaceNodeResponse struct {
 
 func (x *ReplaceNodeResponse) Reset() {
 	*x = ReplaceNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[104]
+	mi := &file_admin_v1_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8814,7 +8934,7 @@ func (x *ReplaceNodeResponse) String() string {
 func (*ReplaceNodeResponse) ProtoMessage() {}
 
 func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[104]
+	mi := &file_admin_v1_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8827,7 +8947,7 @@ func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{104}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ReplaceNodeResponse) GetNode() *ClusterNode {
@@ -8849,7 +8969,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[105]
+	mi := &file_admin_v1_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8861,7 +8981,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[105]
+	mi := &file_admin_v1_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8874,7 +8994,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{105}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *RemoveNodeRequest) GetName() string {
@@ -8914,7 +9034,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[106]
+	mi := &file_admin_v1_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8926,7 +9046,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[106]
+	mi := &file_admin_v1_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8939,7 +9059,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{106}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *RemoveNodeResponse) GetNode() *ClusterNode {
@@ -8959,7 +9079,7 @@ type GetLossReceiptRequest struct {
 
 func (x *GetLossReceiptRequest) Reset() {
 	*x = GetLossReceiptRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[107]
+	mi := &file_admin_v1_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8971,7 +9091,7 @@ func (x *GetLossReceiptRequest) String() string {
 func (*GetLossReceiptRequest) ProtoMessage() {}
 
 func (x *GetLossReceiptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[107]
+	mi := &file_admin_v1_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8984,7 +9104,7 @@ func (x *GetLossReceiptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLossReceiptRequest.ProtoReflect.Descriptor instead.
 func (*GetLossReceiptRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{107}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *GetLossReceiptRequest) GetGroup() string {
@@ -9010,7 +9130,7 @@ type GetLossReceiptResponse struct {
 
 func (x *GetLossReceiptResponse) Reset() {
 	*x = GetLossReceiptResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[108]
+	mi := &file_admin_v1_admin_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9022,7 +9142,7 @@ func (x *GetLossReceiptResponse) String() string {
 func (*GetLossReceiptResponse) ProtoMessage() {}
 
 func (x *GetLossReceiptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[108]
+	mi := &file_admin_v1_admin_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9035,7 +9155,7 @@ func (x *GetLossReceiptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLossReceiptResponse.ProtoReflect.Descriptor instead.
 func (*GetLossReceiptResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{108}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *GetLossReceiptResponse) GetReceipt() *LossReceipt {
@@ -9085,7 +9205,7 @@ type LossReceipt struct {
 
 func (x *LossReceipt) Reset() {
 	*x = LossReceipt{}
-	mi := &file_admin_v1_admin_proto_msgTypes[109]
+	mi := &file_admin_v1_admin_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9097,7 +9217,7 @@ func (x *LossReceipt) String() string {
 func (*LossReceipt) ProtoMessage() {}
 
 func (x *LossReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[109]
+	mi := &file_admin_v1_admin_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9110,7 +9230,7 @@ func (x *LossReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LossReceipt.ProtoReflect.Descriptor instead.
 func (*LossReceipt) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{109}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *LossReceipt) GetGroup() string {
@@ -9280,7 +9400,7 @@ type LostWrite struct {
 
 func (x *LostWrite) Reset() {
 	*x = LostWrite{}
-	mi := &file_admin_v1_admin_proto_msgTypes[110]
+	mi := &file_admin_v1_admin_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9292,7 +9412,7 @@ func (x *LostWrite) String() string {
 func (*LostWrite) ProtoMessage() {}
 
 func (x *LostWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[110]
+	mi := &file_admin_v1_admin_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9305,7 +9425,7 @@ func (x *LostWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostWrite.ProtoReflect.Descriptor instead.
 func (*LostWrite) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{110}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *LostWrite) GetLsn() uint64 {
@@ -9356,7 +9476,7 @@ type DiskExtents struct {
 
 func (x *DiskExtents) Reset() {
 	*x = DiskExtents{}
-	mi := &file_admin_v1_admin_proto_msgTypes[111]
+	mi := &file_admin_v1_admin_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9368,7 +9488,7 @@ func (x *DiskExtents) String() string {
 func (*DiskExtents) ProtoMessage() {}
 
 func (x *DiskExtents) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[111]
+	mi := &file_admin_v1_admin_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9381,7 +9501,7 @@ func (x *DiskExtents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskExtents.ProtoReflect.Descriptor instead.
 func (*DiskExtents) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{111}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *DiskExtents) GetDisk() uint32 {
@@ -9441,7 +9561,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_admin_v1_admin_proto_msgTypes[112]
+	mi := &file_admin_v1_admin_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9453,7 +9573,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[112]
+	mi := &file_admin_v1_admin_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9466,7 +9586,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{112}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ErrorDetail) GetReason() string {
@@ -10008,7 +10128,15 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x06frozen\x18R \x01(\v2\x19.google.protobuf.DurationR\x06frozen\x120\n" +
 	"\x05steps\x18S \x03(\v2\x1a.redoubt.admin.v1.HookStepR\x05steps\x12\x1d\n" +
 	"\n" +
-	"not_thawed\x18T \x01(\tR\tnotThawed\"\xc6\x01\n" +
+	"not_thawed\x18T \x01(\tR\tnotThawed\"V\n" +
+	"\x14KeepLiveFilesRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\fR\x04path\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\x04R\x05count\"\x84\x01\n" +
+	"\x15KeepLiveFilesResponse\x12\x1a\n" +
+	"\bbookmark\x18\x01 \x01(\tR\bbookmark\x126\n" +
+	"\bposition\x18\x02 \x01(\v2\x1a.redoubt.admin.v1.PositionR\bposition\x12\x17\n" +
+	"\awhy_not\x18\x03 \x01(\tR\x06whyNot\"\xc6\x01\n" +
 	"\rRetentionTier\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06points\x18\x02 \x01(\x04R\x06points\x12!\n" +
@@ -10428,7 +10556,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
 	"\vdescription\x18\a \x01(\tR\vdescription\x12\x18\n" +
 	"\arequest\x18\b \x01(\tR\arequest\x12A\n" +
-	"\fconsequences\x18\t \x03(\v2\x1d.redoubt.admin.v1.ConsequenceR\fconsequences2\xb4y\n" +
+	"\fconsequences\x18\t \x03(\v2\x1d.redoubt.admin.v1.ConsequenceR\fconsequences2\x96z\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -10444,7 +10572,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\bReadFile\x12!.redoubt.admin.v1.ReadFileRequest\x1a#.redoubt.admin.v1.ReadPointResponse0\x01\x12S\n" +
 	"\bReadTree\x12!.redoubt.admin.v1.ReadTreeRequest\x1a\".redoubt.admin.v1.ReadTreeResponse0\x01\x12k\n" +
 	"\x10ListFileVersions\x12).redoubt.admin.v1.ListFileVersionsRequest\x1a*.redoubt.admin.v1.ListFileVersionsResponse0\x01\x12]\n" +
-	"\fRestoreFiles\x12%.redoubt.admin.v1.RestoreFilesRequest\x1a&.redoubt.admin.v1.RestoreFilesResponse\x12\\\n" +
+	"\fRestoreFiles\x12%.redoubt.admin.v1.RestoreFilesRequest\x1a&.redoubt.admin.v1.RestoreFilesResponse\x12`\n" +
+	"\rKeepLiveFiles\x12&.redoubt.admin.v1.KeepLiveFilesRequest\x1a'.redoubt.admin.v1.KeepLiveFilesResponse\x12\\\n" +
 	"\n" +
 	"ListEvents\x12#.redoubt.admin.v1.ListEventsRequest\x1a$.redoubt.admin.v1.ListEventsResponse\"\x03\x90\x02\x01\x12b\n" +
 	"\fVerifyEvents\x12%.redoubt.admin.v1.VerifyEventsRequest\x1a&.redoubt.admin.v1.VerifyEventsResponse\"\x03\x90\x02\x01\x12]\n" +
@@ -10631,7 +10760,7 @@ func file_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_admin_v1_admin_proto_rawDescData
 }
 
-var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 115)
+var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 117)
 var file_admin_v1_admin_proto_goTypes = []any{
 	(*Position)(nil),                     // 0: redoubt.admin.v1.Position
 	(*Fork)(nil),                         // 1: redoubt.admin.v1.Fork
@@ -10674,440 +10803,442 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*Point)(nil),                        // 38: redoubt.admin.v1.Point
 	(*AddBookmarkRequest)(nil),           // 39: redoubt.admin.v1.AddBookmarkRequest
 	(*AddBookmarkResponse)(nil),          // 40: redoubt.admin.v1.AddBookmarkResponse
-	(*RetentionTier)(nil),                // 41: redoubt.admin.v1.RetentionTier
-	(*Pin)(nil),                          // 42: redoubt.admin.v1.Pin
-	(*GetRetentionRequest)(nil),          // 43: redoubt.admin.v1.GetRetentionRequest
-	(*GetRetentionResponse)(nil),         // 44: redoubt.admin.v1.GetRetentionResponse
-	(*PlanRetentionRequest)(nil),         // 45: redoubt.admin.v1.PlanRetentionRequest
-	(*RetentionReason)(nil),              // 46: redoubt.admin.v1.RetentionReason
-	(*PlanRetentionResponse)(nil),        // 47: redoubt.admin.v1.PlanRetentionResponse
-	(*SetRetentionRequest)(nil),          // 48: redoubt.admin.v1.SetRetentionRequest
-	(*SetRetentionResponse)(nil),         // 49: redoubt.admin.v1.SetRetentionResponse
-	(*PinPointRequest)(nil),              // 50: redoubt.admin.v1.PinPointRequest
-	(*PinPointResponse)(nil),             // 51: redoubt.admin.v1.PinPointResponse
-	(*UnpinPointRequest)(nil),            // 52: redoubt.admin.v1.UnpinPointRequest
-	(*UnpinPointResponse)(nil),           // 53: redoubt.admin.v1.UnpinPointResponse
-	(*HoldPointRequest)(nil),             // 54: redoubt.admin.v1.HoldPointRequest
-	(*HoldPointResponse)(nil),            // 55: redoubt.admin.v1.HoldPointResponse
-	(*AcceptLossRequest)(nil),            // 56: redoubt.admin.v1.AcceptLossRequest
-	(*AcceptLossResponse)(nil),           // 57: redoubt.admin.v1.AcceptLossResponse
-	(*ConfirmClockRequest)(nil),          // 58: redoubt.admin.v1.ConfirmClockRequest
-	(*ConfirmClockResponse)(nil),         // 59: redoubt.admin.v1.ConfirmClockResponse
-	(*ListExportsRequest)(nil),           // 60: redoubt.admin.v1.ListExportsRequest
-	(*ListExportsResponse)(nil),          // 61: redoubt.admin.v1.ListExportsResponse
-	(*Export)(nil),                       // 62: redoubt.admin.v1.Export
-	(*Hydration)(nil),                    // 63: redoubt.admin.v1.Hydration
-	(*ReadPointRequest)(nil),             // 64: redoubt.admin.v1.ReadPointRequest
-	(*ReadPointResponse)(nil),            // 65: redoubt.admin.v1.ReadPointResponse
-	(*PointHeader)(nil),                  // 66: redoubt.admin.v1.PointHeader
-	(*PointData)(nil),                    // 67: redoubt.admin.v1.PointData
-	(*PointEnd)(nil),                     // 68: redoubt.admin.v1.PointEnd
-	(*TestFailoverRequest)(nil),          // 69: redoubt.admin.v1.TestFailoverRequest
-	(*TestFailoverResponse)(nil),         // 70: redoubt.admin.v1.TestFailoverResponse
-	(*CleanupTestRequest)(nil),           // 71: redoubt.admin.v1.CleanupTestRequest
-	(*CleanupTestResponse)(nil),          // 72: redoubt.admin.v1.CleanupTestResponse
-	(*UnplannedFailoverRequest)(nil),     // 73: redoubt.admin.v1.UnplannedFailoverRequest
-	(*UnplannedFailoverResponse)(nil),    // 74: redoubt.admin.v1.UnplannedFailoverResponse
-	(*ChangeRecoveryPointRequest)(nil),   // 75: redoubt.admin.v1.ChangeRecoveryPointRequest
-	(*ChangeRecoveryPointResponse)(nil),  // 76: redoubt.admin.v1.ChangeRecoveryPointResponse
-	(*CommitFailoverRequest)(nil),        // 77: redoubt.admin.v1.CommitFailoverRequest
-	(*CommitFailoverResponse)(nil),       // 78: redoubt.admin.v1.CommitFailoverResponse
-	(*MoveProductionRequest)(nil),        // 79: redoubt.admin.v1.MoveProductionRequest
-	(*MoveProductionResponse)(nil),       // 80: redoubt.admin.v1.MoveProductionResponse
-	(*Production)(nil),                   // 81: redoubt.admin.v1.Production
-	(*CancelFailoverRequest)(nil),        // 82: redoubt.admin.v1.CancelFailoverRequest
-	(*CancelFailoverResponse)(nil),       // 83: redoubt.admin.v1.CancelFailoverResponse
-	(*ReverseReplicateRequest)(nil),      // 84: redoubt.admin.v1.ReverseReplicateRequest
-	(*ReverseReplicateResponse)(nil),     // 85: redoubt.admin.v1.ReverseReplicateResponse
-	(*FailbackRequest)(nil),              // 86: redoubt.admin.v1.FailbackRequest
-	(*StartVMFailbackRequest)(nil),       // 87: redoubt.admin.v1.StartVMFailbackRequest
-	(*StartVMFailbackResponse)(nil),      // 88: redoubt.admin.v1.StartVMFailbackResponse
-	(*VMFailback)(nil),                   // 89: redoubt.admin.v1.VMFailback
-	(*FailbackVM)(nil),                   // 90: redoubt.admin.v1.FailbackVM
-	(*RollbackRequest)(nil),              // 91: redoubt.admin.v1.RollbackRequest
-	(*RollbackResponse)(nil),             // 92: redoubt.admin.v1.RollbackResponse
-	(*FailbackResponse)(nil),             // 93: redoubt.admin.v1.FailbackResponse
-	(*CheckFailoverRequest)(nil),         // 94: redoubt.admin.v1.CheckFailoverRequest
-	(*CheckFailoverResponse)(nil),        // 95: redoubt.admin.v1.CheckFailoverResponse
-	(*FailoverCheck)(nil),                // 96: redoubt.admin.v1.FailoverCheck
-	(*CheckReachabilityRequest)(nil),     // 97: redoubt.admin.v1.CheckReachabilityRequest
-	(*CheckReachabilityResponse)(nil),    // 98: redoubt.admin.v1.CheckReachabilityResponse
-	(*AddNodeRequest)(nil),               // 99: redoubt.admin.v1.AddNodeRequest
-	(*AddNodeResponse)(nil),              // 100: redoubt.admin.v1.AddNodeResponse
-	(*DrainNodeRequest)(nil),             // 101: redoubt.admin.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),            // 102: redoubt.admin.v1.DrainNodeResponse
-	(*ReplaceNodeRequest)(nil),           // 103: redoubt.admin.v1.ReplaceNodeRequest
-	(*ReplaceNodeResponse)(nil),          // 104: redoubt.admin.v1.ReplaceNodeResponse
-	(*RemoveNodeRequest)(nil),            // 105: redoubt.admin.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),           // 106: redoubt.admin.v1.RemoveNodeResponse
-	(*GetLossReceiptRequest)(nil),        // 107: redoubt.admin.v1.GetLossReceiptRequest
-	(*GetLossReceiptResponse)(nil),       // 108: redoubt.admin.v1.GetLossReceiptResponse
-	(*LossReceipt)(nil),                  // 109: redoubt.admin.v1.LossReceipt
-	(*LostWrite)(nil),                    // 110: redoubt.admin.v1.LostWrite
-	(*DiskExtents)(nil),                  // 111: redoubt.admin.v1.DiskExtents
-	(*ErrorDetail)(nil),                  // 112: redoubt.admin.v1.ErrorDetail
-	nil,                                  // 113: redoubt.admin.v1.LossReceipt.MissingDisksEntry
-	nil,                                  // 114: redoubt.admin.v1.LossReceipt.BranchWritesEntry
-	(*timestamppb.Timestamp)(nil),        // 115: google.protobuf.Timestamp
-	(*JoinProgress)(nil),                 // 116: redoubt.admin.v1.JoinProgress
-	(*Share)(nil),                        // 117: redoubt.admin.v1.Share
-	(*Operation)(nil),                    // 118: redoubt.admin.v1.Operation
-	(*Relay)(nil),                        // 119: redoubt.admin.v1.Relay
-	(*Health)(nil),                       // 120: redoubt.admin.v1.Health
-	(*VerifyStatus)(nil),                 // 121: redoubt.admin.v1.VerifyStatus
-	(*Job)(nil),                          // 122: redoubt.admin.v1.Job
-	(*Placement)(nil),                    // 123: redoubt.admin.v1.Placement
-	(*Delays)(nil),                       // 124: redoubt.admin.v1.Delays
-	(*Standing)(nil),                     // 125: redoubt.admin.v1.Standing
-	(*Overflow)(nil),                     // 126: redoubt.admin.v1.Overflow
-	(*Gap)(nil),                          // 127: redoubt.admin.v1.Gap
-	(*BookmarkFigures)(nil),              // 128: redoubt.admin.v1.BookmarkFigures
-	(*Check)(nil),                        // 129: redoubt.admin.v1.Check
-	(*Machine)(nil),                      // 130: redoubt.admin.v1.Machine
-	(*Capture)(nil),                      // 131: redoubt.admin.v1.Capture
-	(*GroupArchive)(nil),                 // 132: redoubt.admin.v1.GroupArchive
-	(*Way)(nil),                          // 133: redoubt.admin.v1.Way
-	(*durationpb.Duration)(nil),          // 134: google.protobuf.Duration
-	(*RetentionLock)(nil),                // 135: redoubt.admin.v1.RetentionLock
-	(*Proof)(nil),                        // 136: redoubt.admin.v1.Proof
-	(*OverlaySpan)(nil),                  // 137: redoubt.admin.v1.OverlaySpan
-	(*Suspicion)(nil),                    // 138: redoubt.admin.v1.Suspicion
-	(*ArchivedPoint)(nil),                // 139: redoubt.admin.v1.ArchivedPoint
-	(*PointDisk)(nil),                    // 140: redoubt.admin.v1.PointDisk
-	(BookmarkKind)(0),                    // 141: redoubt.admin.v1.BookmarkKind
-	(*HookStep)(nil),                     // 142: redoubt.admin.v1.HookStep
-	(*HeldRequest)(nil),                  // 143: redoubt.admin.v1.HeldRequest
-	(*PowerOff)(nil),                     // 144: redoubt.admin.v1.PowerOff
-	(*OutageEstimate)(nil),               // 145: redoubt.admin.v1.OutageEstimate
-	(*Consequence)(nil),                  // 146: redoubt.admin.v1.Consequence
-	(*GetLagHistoryRequest)(nil),         // 147: redoubt.admin.v1.GetLagHistoryRequest
-	(*GetReportRequest)(nil),             // 148: redoubt.admin.v1.GetReportRequest
-	(*GetTimelineRequest)(nil),           // 149: redoubt.admin.v1.GetTimelineRequest
-	(*ListSuspicionsRequest)(nil),        // 150: redoubt.admin.v1.ListSuspicionsRequest
-	(*CloseSuspicionRequest)(nil),        // 151: redoubt.admin.v1.CloseSuspicionRequest
-	(*ResolvePointRequest)(nil),          // 152: redoubt.admin.v1.ResolvePointRequest
-	(*ListFilesRequest)(nil),             // 153: redoubt.admin.v1.ListFilesRequest
-	(*ReadFileRequest)(nil),              // 154: redoubt.admin.v1.ReadFileRequest
-	(*ReadTreeRequest)(nil),              // 155: redoubt.admin.v1.ReadTreeRequest
-	(*ListFileVersionsRequest)(nil),      // 156: redoubt.admin.v1.ListFileVersionsRequest
-	(*RestoreFilesRequest)(nil),          // 157: redoubt.admin.v1.RestoreFilesRequest
-	(*ListEventsRequest)(nil),            // 158: redoubt.admin.v1.ListEventsRequest
-	(*VerifyEventsRequest)(nil),          // 159: redoubt.admin.v1.VerifyEventsRequest
-	(*AcceptEventsRequest)(nil),          // 160: redoubt.admin.v1.AcceptEventsRequest
-	(*ForwardEventsRequest)(nil),         // 161: redoubt.admin.v1.ForwardEventsRequest
-	(*GetEventForwardingRequest)(nil),    // 162: redoubt.admin.v1.GetEventForwardingRequest
-	(*StartMachineRequest)(nil),          // 163: redoubt.admin.v1.StartMachineRequest
-	(*GetPlacementRequest)(nil),          // 164: redoubt.admin.v1.GetPlacementRequest
-	(*GetScreenshotRequest)(nil),         // 165: redoubt.admin.v1.GetScreenshotRequest
-	(*MapMachinesRequest)(nil),           // 166: redoubt.admin.v1.MapMachinesRequest
-	(*ListMachineMappingsRequest)(nil),   // 167: redoubt.admin.v1.ListMachineMappingsRequest
-	(*CheckMachinesRequest)(nil),         // 168: redoubt.admin.v1.CheckMachinesRequest
-	(*AddBookmarkSetRequest)(nil),        // 169: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),               // 170: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),         // 171: redoubt.admin.v1.ListBookmarksRequest
-	(*LockRetentionRequest)(nil),         // 172: redoubt.admin.v1.LockRetentionRequest
-	(*UnlockRetentionRequest)(nil),       // 173: redoubt.admin.v1.UnlockRetentionRequest
-	(*GetLockSettingsRequest)(nil),       // 174: redoubt.admin.v1.GetLockSettingsRequest
-	(*SetLockSettingsRequest)(nil),       // 175: redoubt.admin.v1.SetLockSettingsRequest
-	(*GetSafeguardsRequest)(nil),         // 176: redoubt.admin.v1.GetSafeguardsRequest
-	(*SetSafeguardsRequest)(nil),         // 177: redoubt.admin.v1.SetSafeguardsRequest
-	(*ListRequestsRequest)(nil),          // 178: redoubt.admin.v1.ListRequestsRequest
-	(*ApproveRequestRequest)(nil),        // 179: redoubt.admin.v1.ApproveRequestRequest
-	(*CancelRequestRequest)(nil),         // 180: redoubt.admin.v1.CancelRequestRequest
-	(*ResynchroniseRequest)(nil),         // 181: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),               // 182: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),            // 183: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),             // 184: redoubt.admin.v1.ListLinksRequest
-	(*ListAlertsRequest)(nil),            // 185: redoubt.admin.v1.ListAlertsRequest
-	(*PutAlertChannelRequest)(nil),       // 186: redoubt.admin.v1.PutAlertChannelRequest
-	(*DeleteAlertChannelRequest)(nil),    // 187: redoubt.admin.v1.DeleteAlertChannelRequest
-	(*SetAlertTimingRequest)(nil),        // 188: redoubt.admin.v1.SetAlertTimingRequest
-	(*TestAlertsRequest)(nil),            // 189: redoubt.admin.v1.TestAlertsRequest
-	(*SetArchiveRequest)(nil),            // 190: redoubt.admin.v1.SetArchiveRequest
-	(*RemoveArchiveRequest)(nil),         // 191: redoubt.admin.v1.RemoveArchiveRequest
-	(*GetArchiveRequest)(nil),            // 192: redoubt.admin.v1.GetArchiveRequest
-	(*ArchivePointRequest)(nil),          // 193: redoubt.admin.v1.ArchivePointRequest
-	(*ConnectVCenterRequest)(nil),        // 194: redoubt.admin.v1.ConnectVCenterRequest
-	(*DisconnectVCenterRequest)(nil),     // 195: redoubt.admin.v1.DisconnectVCenterRequest
-	(*GetVCenterRequest)(nil),            // 196: redoubt.admin.v1.GetVCenterRequest
-	(*ForgetVCenterMatchRequest)(nil),    // 197: redoubt.admin.v1.ForgetVCenterMatchRequest
-	(*ListVCenterMachinesRequest)(nil),   // 198: redoubt.admin.v1.ListVCenterMachinesRequest
-	(*DropSpoolRequest)(nil),             // 199: redoubt.admin.v1.DropSpoolRequest
-	(*ExportSeedRequest)(nil),            // 200: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),            // 201: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),                // 202: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),             // 203: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),       // 204: redoubt.admin.v1.PlannedFailoverRequest
-	(*PreviewCallRequest)(nil),           // 205: redoubt.admin.v1.PreviewCallRequest
-	(*DiagnoseRequest)(nil),              // 206: redoubt.admin.v1.DiagnoseRequest
-	(*DismissChecklistItemRequest)(nil),  // 207: redoubt.admin.v1.DismissChecklistItemRequest
-	(*ListJobsRequest)(nil),              // 208: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),                // 209: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),             // 210: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),          // 211: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),            // 212: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),          // 213: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),            // 214: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),           // 215: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),        // 216: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),          // 217: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),           // 218: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),              // 219: redoubt.admin.v1.RunCheckRequest
-	(*BisectRequest)(nil),                // 220: redoubt.admin.v1.BisectRequest
-	(*ListChecksRequest)(nil),            // 221: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),              // 222: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),            // 223: redoubt.admin.v1.RemoveDiskRequest
-	(*ShareDiskRequest)(nil),             // 224: redoubt.admin.v1.ShareDiskRequest
-	(*UnshareDiskRequest)(nil),           // 225: redoubt.admin.v1.UnshareDiskRequest
-	(*CheckSharingRequest)(nil),          // 226: redoubt.admin.v1.CheckSharingRequest
-	(*SetMachineRequest)(nil),            // 227: redoubt.admin.v1.SetMachineRequest
-	(*ProbeMachineRequest)(nil),          // 228: redoubt.admin.v1.ProbeMachineRequest
-	(*ListMachinesRequest)(nil),          // 229: redoubt.admin.v1.ListMachinesRequest
-	(*ProtectMachineRequest)(nil),        // 230: redoubt.admin.v1.ProtectMachineRequest
-	(*ReleaseMachineRequest)(nil),        // 231: redoubt.admin.v1.ReleaseMachineRequest
-	(*ListHostDisksRequest)(nil),         // 232: redoubt.admin.v1.ListHostDisksRequest
-	(*CreateGroupRequest)(nil),           // 233: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),           // 234: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),           // 235: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),             // 236: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),           // 237: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),            // 238: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),           // 239: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),             // 240: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),           // 241: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                  // 242: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),            // 243: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),       // 244: redoubt.admin.v1.RotateAuthorityRequest
-	(*GetKeysRequest)(nil),               // 245: redoubt.admin.v1.GetKeysRequest
-	(*InitKeysRequest)(nil),              // 246: redoubt.admin.v1.InitKeysRequest
-	(*VerifyRecoveryKeyRequest)(nil),     // 247: redoubt.admin.v1.VerifyRecoveryKeyRequest
-	(*RotateKeysRequest)(nil),            // 248: redoubt.admin.v1.RotateKeysRequest
-	(*InviteToConsoleRequest)(nil),       // 249: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),      // 250: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*GetSiteSettingsRequest)(nil),       // 251: redoubt.admin.v1.GetSiteSettingsRequest
-	(*CheckSettingRequest)(nil),          // 252: redoubt.admin.v1.CheckSettingRequest
-	(*PutPolicyRequest)(nil),             // 253: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),         // 254: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),             // 255: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),          // 256: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),          // 257: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),         // 258: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),          // 259: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),             // 260: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),               // 261: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),          // 262: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),             // 263: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),               // 264: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),            // 265: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),             // 266: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),            // 267: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),       // 268: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),         // 269: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),         // 270: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),        // 271: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),           // 272: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),         // 273: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),      // 274: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),        // 275: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),            // 276: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),          // 277: redoubt.admin.v1.GetTimelineResponse
-	(*ListSuspicionsResponse)(nil),       // 278: redoubt.admin.v1.ListSuspicionsResponse
-	(*CloseSuspicionResponse)(nil),       // 279: redoubt.admin.v1.CloseSuspicionResponse
-	(*ResolvePointResponse)(nil),         // 280: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),            // 281: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),             // 282: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),     // 283: redoubt.admin.v1.ListFileVersionsResponse
-	(*RestoreFilesResponse)(nil),         // 284: redoubt.admin.v1.RestoreFilesResponse
-	(*ListEventsResponse)(nil),           // 285: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),         // 286: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),         // 287: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),        // 288: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),   // 289: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),         // 290: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),         // 291: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),        // 292: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),          // 293: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil),  // 294: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),        // 295: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),       // 296: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),              // 297: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),        // 298: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),        // 299: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),      // 300: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                 // 301: redoubt.admin.v1.LockSettings
-	(*GetSafeguardsResponse)(nil),        // 302: redoubt.admin.v1.GetSafeguardsResponse
-	(*SetSafeguardsResponse)(nil),        // 303: redoubt.admin.v1.SetSafeguardsResponse
-	(*ListRequestsResponse)(nil),         // 304: redoubt.admin.v1.ListRequestsResponse
-	(*ApproveRequestResponse)(nil),       // 305: redoubt.admin.v1.ApproveRequestResponse
-	(*CancelRequestResponse)(nil),        // 306: redoubt.admin.v1.CancelRequestResponse
-	(*ResynchroniseResponse)(nil),        // 307: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),              // 308: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),           // 309: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),            // 310: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),           // 311: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),      // 312: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),   // 313: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),       // 314: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),           // 315: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),           // 316: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),        // 317: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),           // 318: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),         // 319: redoubt.admin.v1.ArchivePointResponse
-	(*ConnectVCenterResponse)(nil),       // 320: redoubt.admin.v1.ConnectVCenterResponse
-	(*DisconnectVCenterResponse)(nil),    // 321: redoubt.admin.v1.DisconnectVCenterResponse
-	(*GetVCenterResponse)(nil),           // 322: redoubt.admin.v1.GetVCenterResponse
-	(*ForgetVCenterMatchResponse)(nil),   // 323: redoubt.admin.v1.ForgetVCenterMatchResponse
-	(*ListVCenterMachinesResponse)(nil),  // 324: redoubt.admin.v1.ListVCenterMachinesResponse
-	(*DropSpoolResponse)(nil),            // 325: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),           // 326: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),           // 327: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),               // 328: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),            // 329: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),      // 330: redoubt.admin.v1.PlannedFailoverResponse
-	(*PreviewCallResponse)(nil),          // 331: redoubt.admin.v1.PreviewCallResponse
-	(*DiagnoseResponse)(nil),             // 332: redoubt.admin.v1.DiagnoseResponse
-	(*DismissChecklistItemResponse)(nil), // 333: redoubt.admin.v1.DismissChecklistItemResponse
-	(*ListJobsResponse)(nil),             // 334: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),               // 335: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),            // 336: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),         // 337: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),           // 338: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),         // 339: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),           // 340: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),          // 341: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),       // 342: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),         // 343: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),          // 344: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),             // 345: redoubt.admin.v1.RunCheckResponse
-	(*BisectResponse)(nil),               // 346: redoubt.admin.v1.BisectResponse
-	(*ListChecksResponse)(nil),           // 347: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),             // 348: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),           // 349: redoubt.admin.v1.RemoveDiskResponse
-	(*ShareDiskResponse)(nil),            // 350: redoubt.admin.v1.ShareDiskResponse
-	(*UnshareDiskResponse)(nil),          // 351: redoubt.admin.v1.UnshareDiskResponse
-	(*CheckSharingResponse)(nil),         // 352: redoubt.admin.v1.CheckSharingResponse
-	(*SetMachineResponse)(nil),           // 353: redoubt.admin.v1.SetMachineResponse
-	(*ProbeMachineResponse)(nil),         // 354: redoubt.admin.v1.ProbeMachineResponse
-	(*ListMachinesResponse)(nil),         // 355: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),       // 356: redoubt.admin.v1.ProtectMachineResponse
-	(*ListHostDisksResponse)(nil),        // 357: redoubt.admin.v1.ListHostDisksResponse
-	(*CreateGroupResponse)(nil),          // 358: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),          // 359: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),          // 360: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),            // 361: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),          // 362: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),           // 363: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),          // 364: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),            // 365: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                 // 366: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),      // 367: redoubt.admin.v1.RotateAuthorityResponse
-	(*GetKeysResponse)(nil),              // 368: redoubt.admin.v1.GetKeysResponse
-	(*InitKeysResponse)(nil),             // 369: redoubt.admin.v1.InitKeysResponse
-	(*VerifyRecoveryKeyResponse)(nil),    // 370: redoubt.admin.v1.VerifyRecoveryKeyResponse
-	(*RotateKeysResponse)(nil),           // 371: redoubt.admin.v1.RotateKeysResponse
-	(*InviteToConsoleResponse)(nil),      // 372: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),     // 373: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*GetSiteSettingsResponse)(nil),      // 374: redoubt.admin.v1.GetSiteSettingsResponse
-	(*CheckSettingResponse)(nil),         // 375: redoubt.admin.v1.CheckSettingResponse
-	(*PutPolicyResponse)(nil),            // 376: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),        // 377: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),            // 378: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),         // 379: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),         // 380: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),        // 381: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),         // 382: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),            // 383: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),              // 384: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),         // 385: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),            // 386: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),              // 387: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),           // 388: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),            // 389: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),           // 390: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),      // 391: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),        // 392: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),        // 393: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),       // 394: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),          // 395: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),        // 396: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),     // 397: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*KeepLiveFilesRequest)(nil),         // 41: redoubt.admin.v1.KeepLiveFilesRequest
+	(*KeepLiveFilesResponse)(nil),        // 42: redoubt.admin.v1.KeepLiveFilesResponse
+	(*RetentionTier)(nil),                // 43: redoubt.admin.v1.RetentionTier
+	(*Pin)(nil),                          // 44: redoubt.admin.v1.Pin
+	(*GetRetentionRequest)(nil),          // 45: redoubt.admin.v1.GetRetentionRequest
+	(*GetRetentionResponse)(nil),         // 46: redoubt.admin.v1.GetRetentionResponse
+	(*PlanRetentionRequest)(nil),         // 47: redoubt.admin.v1.PlanRetentionRequest
+	(*RetentionReason)(nil),              // 48: redoubt.admin.v1.RetentionReason
+	(*PlanRetentionResponse)(nil),        // 49: redoubt.admin.v1.PlanRetentionResponse
+	(*SetRetentionRequest)(nil),          // 50: redoubt.admin.v1.SetRetentionRequest
+	(*SetRetentionResponse)(nil),         // 51: redoubt.admin.v1.SetRetentionResponse
+	(*PinPointRequest)(nil),              // 52: redoubt.admin.v1.PinPointRequest
+	(*PinPointResponse)(nil),             // 53: redoubt.admin.v1.PinPointResponse
+	(*UnpinPointRequest)(nil),            // 54: redoubt.admin.v1.UnpinPointRequest
+	(*UnpinPointResponse)(nil),           // 55: redoubt.admin.v1.UnpinPointResponse
+	(*HoldPointRequest)(nil),             // 56: redoubt.admin.v1.HoldPointRequest
+	(*HoldPointResponse)(nil),            // 57: redoubt.admin.v1.HoldPointResponse
+	(*AcceptLossRequest)(nil),            // 58: redoubt.admin.v1.AcceptLossRequest
+	(*AcceptLossResponse)(nil),           // 59: redoubt.admin.v1.AcceptLossResponse
+	(*ConfirmClockRequest)(nil),          // 60: redoubt.admin.v1.ConfirmClockRequest
+	(*ConfirmClockResponse)(nil),         // 61: redoubt.admin.v1.ConfirmClockResponse
+	(*ListExportsRequest)(nil),           // 62: redoubt.admin.v1.ListExportsRequest
+	(*ListExportsResponse)(nil),          // 63: redoubt.admin.v1.ListExportsResponse
+	(*Export)(nil),                       // 64: redoubt.admin.v1.Export
+	(*Hydration)(nil),                    // 65: redoubt.admin.v1.Hydration
+	(*ReadPointRequest)(nil),             // 66: redoubt.admin.v1.ReadPointRequest
+	(*ReadPointResponse)(nil),            // 67: redoubt.admin.v1.ReadPointResponse
+	(*PointHeader)(nil),                  // 68: redoubt.admin.v1.PointHeader
+	(*PointData)(nil),                    // 69: redoubt.admin.v1.PointData
+	(*PointEnd)(nil),                     // 70: redoubt.admin.v1.PointEnd
+	(*TestFailoverRequest)(nil),          // 71: redoubt.admin.v1.TestFailoverRequest
+	(*TestFailoverResponse)(nil),         // 72: redoubt.admin.v1.TestFailoverResponse
+	(*CleanupTestRequest)(nil),           // 73: redoubt.admin.v1.CleanupTestRequest
+	(*CleanupTestResponse)(nil),          // 74: redoubt.admin.v1.CleanupTestResponse
+	(*UnplannedFailoverRequest)(nil),     // 75: redoubt.admin.v1.UnplannedFailoverRequest
+	(*UnplannedFailoverResponse)(nil),    // 76: redoubt.admin.v1.UnplannedFailoverResponse
+	(*ChangeRecoveryPointRequest)(nil),   // 77: redoubt.admin.v1.ChangeRecoveryPointRequest
+	(*ChangeRecoveryPointResponse)(nil),  // 78: redoubt.admin.v1.ChangeRecoveryPointResponse
+	(*CommitFailoverRequest)(nil),        // 79: redoubt.admin.v1.CommitFailoverRequest
+	(*CommitFailoverResponse)(nil),       // 80: redoubt.admin.v1.CommitFailoverResponse
+	(*MoveProductionRequest)(nil),        // 81: redoubt.admin.v1.MoveProductionRequest
+	(*MoveProductionResponse)(nil),       // 82: redoubt.admin.v1.MoveProductionResponse
+	(*Production)(nil),                   // 83: redoubt.admin.v1.Production
+	(*CancelFailoverRequest)(nil),        // 84: redoubt.admin.v1.CancelFailoverRequest
+	(*CancelFailoverResponse)(nil),       // 85: redoubt.admin.v1.CancelFailoverResponse
+	(*ReverseReplicateRequest)(nil),      // 86: redoubt.admin.v1.ReverseReplicateRequest
+	(*ReverseReplicateResponse)(nil),     // 87: redoubt.admin.v1.ReverseReplicateResponse
+	(*FailbackRequest)(nil),              // 88: redoubt.admin.v1.FailbackRequest
+	(*StartVMFailbackRequest)(nil),       // 89: redoubt.admin.v1.StartVMFailbackRequest
+	(*StartVMFailbackResponse)(nil),      // 90: redoubt.admin.v1.StartVMFailbackResponse
+	(*VMFailback)(nil),                   // 91: redoubt.admin.v1.VMFailback
+	(*FailbackVM)(nil),                   // 92: redoubt.admin.v1.FailbackVM
+	(*RollbackRequest)(nil),              // 93: redoubt.admin.v1.RollbackRequest
+	(*RollbackResponse)(nil),             // 94: redoubt.admin.v1.RollbackResponse
+	(*FailbackResponse)(nil),             // 95: redoubt.admin.v1.FailbackResponse
+	(*CheckFailoverRequest)(nil),         // 96: redoubt.admin.v1.CheckFailoverRequest
+	(*CheckFailoverResponse)(nil),        // 97: redoubt.admin.v1.CheckFailoverResponse
+	(*FailoverCheck)(nil),                // 98: redoubt.admin.v1.FailoverCheck
+	(*CheckReachabilityRequest)(nil),     // 99: redoubt.admin.v1.CheckReachabilityRequest
+	(*CheckReachabilityResponse)(nil),    // 100: redoubt.admin.v1.CheckReachabilityResponse
+	(*AddNodeRequest)(nil),               // 101: redoubt.admin.v1.AddNodeRequest
+	(*AddNodeResponse)(nil),              // 102: redoubt.admin.v1.AddNodeResponse
+	(*DrainNodeRequest)(nil),             // 103: redoubt.admin.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),            // 104: redoubt.admin.v1.DrainNodeResponse
+	(*ReplaceNodeRequest)(nil),           // 105: redoubt.admin.v1.ReplaceNodeRequest
+	(*ReplaceNodeResponse)(nil),          // 106: redoubt.admin.v1.ReplaceNodeResponse
+	(*RemoveNodeRequest)(nil),            // 107: redoubt.admin.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),           // 108: redoubt.admin.v1.RemoveNodeResponse
+	(*GetLossReceiptRequest)(nil),        // 109: redoubt.admin.v1.GetLossReceiptRequest
+	(*GetLossReceiptResponse)(nil),       // 110: redoubt.admin.v1.GetLossReceiptResponse
+	(*LossReceipt)(nil),                  // 111: redoubt.admin.v1.LossReceipt
+	(*LostWrite)(nil),                    // 112: redoubt.admin.v1.LostWrite
+	(*DiskExtents)(nil),                  // 113: redoubt.admin.v1.DiskExtents
+	(*ErrorDetail)(nil),                  // 114: redoubt.admin.v1.ErrorDetail
+	nil,                                  // 115: redoubt.admin.v1.LossReceipt.MissingDisksEntry
+	nil,                                  // 116: redoubt.admin.v1.LossReceipt.BranchWritesEntry
+	(*timestamppb.Timestamp)(nil),        // 117: google.protobuf.Timestamp
+	(*JoinProgress)(nil),                 // 118: redoubt.admin.v1.JoinProgress
+	(*Share)(nil),                        // 119: redoubt.admin.v1.Share
+	(*Operation)(nil),                    // 120: redoubt.admin.v1.Operation
+	(*Relay)(nil),                        // 121: redoubt.admin.v1.Relay
+	(*Health)(nil),                       // 122: redoubt.admin.v1.Health
+	(*VerifyStatus)(nil),                 // 123: redoubt.admin.v1.VerifyStatus
+	(*Job)(nil),                          // 124: redoubt.admin.v1.Job
+	(*Placement)(nil),                    // 125: redoubt.admin.v1.Placement
+	(*Delays)(nil),                       // 126: redoubt.admin.v1.Delays
+	(*Standing)(nil),                     // 127: redoubt.admin.v1.Standing
+	(*Overflow)(nil),                     // 128: redoubt.admin.v1.Overflow
+	(*Gap)(nil),                          // 129: redoubt.admin.v1.Gap
+	(*BookmarkFigures)(nil),              // 130: redoubt.admin.v1.BookmarkFigures
+	(*Check)(nil),                        // 131: redoubt.admin.v1.Check
+	(*Machine)(nil),                      // 132: redoubt.admin.v1.Machine
+	(*Capture)(nil),                      // 133: redoubt.admin.v1.Capture
+	(*GroupArchive)(nil),                 // 134: redoubt.admin.v1.GroupArchive
+	(*Way)(nil),                          // 135: redoubt.admin.v1.Way
+	(*durationpb.Duration)(nil),          // 136: google.protobuf.Duration
+	(*RetentionLock)(nil),                // 137: redoubt.admin.v1.RetentionLock
+	(*Proof)(nil),                        // 138: redoubt.admin.v1.Proof
+	(*OverlaySpan)(nil),                  // 139: redoubt.admin.v1.OverlaySpan
+	(*Suspicion)(nil),                    // 140: redoubt.admin.v1.Suspicion
+	(*ArchivedPoint)(nil),                // 141: redoubt.admin.v1.ArchivedPoint
+	(*PointDisk)(nil),                    // 142: redoubt.admin.v1.PointDisk
+	(BookmarkKind)(0),                    // 143: redoubt.admin.v1.BookmarkKind
+	(*HookStep)(nil),                     // 144: redoubt.admin.v1.HookStep
+	(*HeldRequest)(nil),                  // 145: redoubt.admin.v1.HeldRequest
+	(*PowerOff)(nil),                     // 146: redoubt.admin.v1.PowerOff
+	(*OutageEstimate)(nil),               // 147: redoubt.admin.v1.OutageEstimate
+	(*Consequence)(nil),                  // 148: redoubt.admin.v1.Consequence
+	(*GetLagHistoryRequest)(nil),         // 149: redoubt.admin.v1.GetLagHistoryRequest
+	(*GetReportRequest)(nil),             // 150: redoubt.admin.v1.GetReportRequest
+	(*GetTimelineRequest)(nil),           // 151: redoubt.admin.v1.GetTimelineRequest
+	(*ListSuspicionsRequest)(nil),        // 152: redoubt.admin.v1.ListSuspicionsRequest
+	(*CloseSuspicionRequest)(nil),        // 153: redoubt.admin.v1.CloseSuspicionRequest
+	(*ResolvePointRequest)(nil),          // 154: redoubt.admin.v1.ResolvePointRequest
+	(*ListFilesRequest)(nil),             // 155: redoubt.admin.v1.ListFilesRequest
+	(*ReadFileRequest)(nil),              // 156: redoubt.admin.v1.ReadFileRequest
+	(*ReadTreeRequest)(nil),              // 157: redoubt.admin.v1.ReadTreeRequest
+	(*ListFileVersionsRequest)(nil),      // 158: redoubt.admin.v1.ListFileVersionsRequest
+	(*RestoreFilesRequest)(nil),          // 159: redoubt.admin.v1.RestoreFilesRequest
+	(*ListEventsRequest)(nil),            // 160: redoubt.admin.v1.ListEventsRequest
+	(*VerifyEventsRequest)(nil),          // 161: redoubt.admin.v1.VerifyEventsRequest
+	(*AcceptEventsRequest)(nil),          // 162: redoubt.admin.v1.AcceptEventsRequest
+	(*ForwardEventsRequest)(nil),         // 163: redoubt.admin.v1.ForwardEventsRequest
+	(*GetEventForwardingRequest)(nil),    // 164: redoubt.admin.v1.GetEventForwardingRequest
+	(*StartMachineRequest)(nil),          // 165: redoubt.admin.v1.StartMachineRequest
+	(*GetPlacementRequest)(nil),          // 166: redoubt.admin.v1.GetPlacementRequest
+	(*GetScreenshotRequest)(nil),         // 167: redoubt.admin.v1.GetScreenshotRequest
+	(*MapMachinesRequest)(nil),           // 168: redoubt.admin.v1.MapMachinesRequest
+	(*ListMachineMappingsRequest)(nil),   // 169: redoubt.admin.v1.ListMachineMappingsRequest
+	(*CheckMachinesRequest)(nil),         // 170: redoubt.admin.v1.CheckMachinesRequest
+	(*AddBookmarkSetRequest)(nil),        // 171: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),               // 172: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),         // 173: redoubt.admin.v1.ListBookmarksRequest
+	(*LockRetentionRequest)(nil),         // 174: redoubt.admin.v1.LockRetentionRequest
+	(*UnlockRetentionRequest)(nil),       // 175: redoubt.admin.v1.UnlockRetentionRequest
+	(*GetLockSettingsRequest)(nil),       // 176: redoubt.admin.v1.GetLockSettingsRequest
+	(*SetLockSettingsRequest)(nil),       // 177: redoubt.admin.v1.SetLockSettingsRequest
+	(*GetSafeguardsRequest)(nil),         // 178: redoubt.admin.v1.GetSafeguardsRequest
+	(*SetSafeguardsRequest)(nil),         // 179: redoubt.admin.v1.SetSafeguardsRequest
+	(*ListRequestsRequest)(nil),          // 180: redoubt.admin.v1.ListRequestsRequest
+	(*ApproveRequestRequest)(nil),        // 181: redoubt.admin.v1.ApproveRequestRequest
+	(*CancelRequestRequest)(nil),         // 182: redoubt.admin.v1.CancelRequestRequest
+	(*ResynchroniseRequest)(nil),         // 183: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),               // 184: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),            // 185: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),             // 186: redoubt.admin.v1.ListLinksRequest
+	(*ListAlertsRequest)(nil),            // 187: redoubt.admin.v1.ListAlertsRequest
+	(*PutAlertChannelRequest)(nil),       // 188: redoubt.admin.v1.PutAlertChannelRequest
+	(*DeleteAlertChannelRequest)(nil),    // 189: redoubt.admin.v1.DeleteAlertChannelRequest
+	(*SetAlertTimingRequest)(nil),        // 190: redoubt.admin.v1.SetAlertTimingRequest
+	(*TestAlertsRequest)(nil),            // 191: redoubt.admin.v1.TestAlertsRequest
+	(*SetArchiveRequest)(nil),            // 192: redoubt.admin.v1.SetArchiveRequest
+	(*RemoveArchiveRequest)(nil),         // 193: redoubt.admin.v1.RemoveArchiveRequest
+	(*GetArchiveRequest)(nil),            // 194: redoubt.admin.v1.GetArchiveRequest
+	(*ArchivePointRequest)(nil),          // 195: redoubt.admin.v1.ArchivePointRequest
+	(*ConnectVCenterRequest)(nil),        // 196: redoubt.admin.v1.ConnectVCenterRequest
+	(*DisconnectVCenterRequest)(nil),     // 197: redoubt.admin.v1.DisconnectVCenterRequest
+	(*GetVCenterRequest)(nil),            // 198: redoubt.admin.v1.GetVCenterRequest
+	(*ForgetVCenterMatchRequest)(nil),    // 199: redoubt.admin.v1.ForgetVCenterMatchRequest
+	(*ListVCenterMachinesRequest)(nil),   // 200: redoubt.admin.v1.ListVCenterMachinesRequest
+	(*DropSpoolRequest)(nil),             // 201: redoubt.admin.v1.DropSpoolRequest
+	(*ExportSeedRequest)(nil),            // 202: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),            // 203: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),                // 204: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),             // 205: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),       // 206: redoubt.admin.v1.PlannedFailoverRequest
+	(*PreviewCallRequest)(nil),           // 207: redoubt.admin.v1.PreviewCallRequest
+	(*DiagnoseRequest)(nil),              // 208: redoubt.admin.v1.DiagnoseRequest
+	(*DismissChecklistItemRequest)(nil),  // 209: redoubt.admin.v1.DismissChecklistItemRequest
+	(*ListJobsRequest)(nil),              // 210: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),                // 211: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),             // 212: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),          // 213: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),            // 214: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),          // 215: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),            // 216: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),           // 217: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),        // 218: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),          // 219: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),           // 220: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),              // 221: redoubt.admin.v1.RunCheckRequest
+	(*BisectRequest)(nil),                // 222: redoubt.admin.v1.BisectRequest
+	(*ListChecksRequest)(nil),            // 223: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),              // 224: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),            // 225: redoubt.admin.v1.RemoveDiskRequest
+	(*ShareDiskRequest)(nil),             // 226: redoubt.admin.v1.ShareDiskRequest
+	(*UnshareDiskRequest)(nil),           // 227: redoubt.admin.v1.UnshareDiskRequest
+	(*CheckSharingRequest)(nil),          // 228: redoubt.admin.v1.CheckSharingRequest
+	(*SetMachineRequest)(nil),            // 229: redoubt.admin.v1.SetMachineRequest
+	(*ProbeMachineRequest)(nil),          // 230: redoubt.admin.v1.ProbeMachineRequest
+	(*ListMachinesRequest)(nil),          // 231: redoubt.admin.v1.ListMachinesRequest
+	(*ProtectMachineRequest)(nil),        // 232: redoubt.admin.v1.ProtectMachineRequest
+	(*ReleaseMachineRequest)(nil),        // 233: redoubt.admin.v1.ReleaseMachineRequest
+	(*ListHostDisksRequest)(nil),         // 234: redoubt.admin.v1.ListHostDisksRequest
+	(*CreateGroupRequest)(nil),           // 235: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),           // 236: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),           // 237: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),             // 238: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),           // 239: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),            // 240: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),           // 241: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),             // 242: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),           // 243: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                  // 244: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),            // 245: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),       // 246: redoubt.admin.v1.RotateAuthorityRequest
+	(*GetKeysRequest)(nil),               // 247: redoubt.admin.v1.GetKeysRequest
+	(*InitKeysRequest)(nil),              // 248: redoubt.admin.v1.InitKeysRequest
+	(*VerifyRecoveryKeyRequest)(nil),     // 249: redoubt.admin.v1.VerifyRecoveryKeyRequest
+	(*RotateKeysRequest)(nil),            // 250: redoubt.admin.v1.RotateKeysRequest
+	(*InviteToConsoleRequest)(nil),       // 251: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),      // 252: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*GetSiteSettingsRequest)(nil),       // 253: redoubt.admin.v1.GetSiteSettingsRequest
+	(*CheckSettingRequest)(nil),          // 254: redoubt.admin.v1.CheckSettingRequest
+	(*PutPolicyRequest)(nil),             // 255: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),         // 256: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),             // 257: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),          // 258: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),          // 259: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),         // 260: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),          // 261: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),             // 262: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),               // 263: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),          // 264: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),             // 265: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),               // 266: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),            // 267: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),             // 268: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),            // 269: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),       // 270: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),         // 271: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),         // 272: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),        // 273: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),           // 274: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),         // 275: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),      // 276: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),        // 277: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),            // 278: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),          // 279: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),       // 280: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),       // 281: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),         // 282: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),            // 283: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),             // 284: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),     // 285: redoubt.admin.v1.ListFileVersionsResponse
+	(*RestoreFilesResponse)(nil),         // 286: redoubt.admin.v1.RestoreFilesResponse
+	(*ListEventsResponse)(nil),           // 287: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),         // 288: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),         // 289: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),        // 290: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),   // 291: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),         // 292: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),         // 293: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),        // 294: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),          // 295: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil),  // 296: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),        // 297: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),       // 298: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),              // 299: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),        // 300: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),        // 301: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),      // 302: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                 // 303: redoubt.admin.v1.LockSettings
+	(*GetSafeguardsResponse)(nil),        // 304: redoubt.admin.v1.GetSafeguardsResponse
+	(*SetSafeguardsResponse)(nil),        // 305: redoubt.admin.v1.SetSafeguardsResponse
+	(*ListRequestsResponse)(nil),         // 306: redoubt.admin.v1.ListRequestsResponse
+	(*ApproveRequestResponse)(nil),       // 307: redoubt.admin.v1.ApproveRequestResponse
+	(*CancelRequestResponse)(nil),        // 308: redoubt.admin.v1.CancelRequestResponse
+	(*ResynchroniseResponse)(nil),        // 309: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),              // 310: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),           // 311: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),            // 312: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),           // 313: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),      // 314: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),   // 315: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),       // 316: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),           // 317: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),           // 318: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),        // 319: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),           // 320: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),         // 321: redoubt.admin.v1.ArchivePointResponse
+	(*ConnectVCenterResponse)(nil),       // 322: redoubt.admin.v1.ConnectVCenterResponse
+	(*DisconnectVCenterResponse)(nil),    // 323: redoubt.admin.v1.DisconnectVCenterResponse
+	(*GetVCenterResponse)(nil),           // 324: redoubt.admin.v1.GetVCenterResponse
+	(*ForgetVCenterMatchResponse)(nil),   // 325: redoubt.admin.v1.ForgetVCenterMatchResponse
+	(*ListVCenterMachinesResponse)(nil),  // 326: redoubt.admin.v1.ListVCenterMachinesResponse
+	(*DropSpoolResponse)(nil),            // 327: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),           // 328: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),           // 329: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),               // 330: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),            // 331: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),      // 332: redoubt.admin.v1.PlannedFailoverResponse
+	(*PreviewCallResponse)(nil),          // 333: redoubt.admin.v1.PreviewCallResponse
+	(*DiagnoseResponse)(nil),             // 334: redoubt.admin.v1.DiagnoseResponse
+	(*DismissChecklistItemResponse)(nil), // 335: redoubt.admin.v1.DismissChecklistItemResponse
+	(*ListJobsResponse)(nil),             // 336: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),               // 337: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),            // 338: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),         // 339: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),           // 340: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),         // 341: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),           // 342: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),          // 343: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),       // 344: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),         // 345: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),          // 346: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),             // 347: redoubt.admin.v1.RunCheckResponse
+	(*BisectResponse)(nil),               // 348: redoubt.admin.v1.BisectResponse
+	(*ListChecksResponse)(nil),           // 349: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),             // 350: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),           // 351: redoubt.admin.v1.RemoveDiskResponse
+	(*ShareDiskResponse)(nil),            // 352: redoubt.admin.v1.ShareDiskResponse
+	(*UnshareDiskResponse)(nil),          // 353: redoubt.admin.v1.UnshareDiskResponse
+	(*CheckSharingResponse)(nil),         // 354: redoubt.admin.v1.CheckSharingResponse
+	(*SetMachineResponse)(nil),           // 355: redoubt.admin.v1.SetMachineResponse
+	(*ProbeMachineResponse)(nil),         // 356: redoubt.admin.v1.ProbeMachineResponse
+	(*ListMachinesResponse)(nil),         // 357: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),       // 358: redoubt.admin.v1.ProtectMachineResponse
+	(*ListHostDisksResponse)(nil),        // 359: redoubt.admin.v1.ListHostDisksResponse
+	(*CreateGroupResponse)(nil),          // 360: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),          // 361: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),          // 362: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),            // 363: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),          // 364: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 365: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),          // 366: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),            // 367: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                 // 368: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),      // 369: redoubt.admin.v1.RotateAuthorityResponse
+	(*GetKeysResponse)(nil),              // 370: redoubt.admin.v1.GetKeysResponse
+	(*InitKeysResponse)(nil),             // 371: redoubt.admin.v1.InitKeysResponse
+	(*VerifyRecoveryKeyResponse)(nil),    // 372: redoubt.admin.v1.VerifyRecoveryKeyResponse
+	(*RotateKeysResponse)(nil),           // 373: redoubt.admin.v1.RotateKeysResponse
+	(*InviteToConsoleResponse)(nil),      // 374: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),     // 375: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*GetSiteSettingsResponse)(nil),      // 376: redoubt.admin.v1.GetSiteSettingsResponse
+	(*CheckSettingResponse)(nil),         // 377: redoubt.admin.v1.CheckSettingResponse
+	(*PutPolicyResponse)(nil),            // 378: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),        // 379: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),            // 380: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),         // 381: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),         // 382: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),        // 383: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),         // 384: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),            // 385: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),              // 386: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),         // 387: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),            // 388: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),              // 389: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),           // 390: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),            // 391: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),           // 392: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),      // 393: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),        // 394: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),        // 395: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),       // 396: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),          // 397: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),        // 398: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),     // 399: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
-	115, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
+	117, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
 	0,   // 1: redoubt.admin.v1.PointSpec.position:type_name -> redoubt.admin.v1.Position
 	29,  // 2: redoubt.admin.v1.Disk.figures:type_name -> redoubt.admin.v1.DiskFigures
-	116, // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
-	117, // 4: redoubt.admin.v1.Disk.share:type_name -> redoubt.admin.v1.Share
+	118, // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
+	119, // 4: redoubt.admin.v1.Disk.share:type_name -> redoubt.admin.v1.Share
 	9,   // 5: redoubt.admin.v1.GetStatusResponse.node:type_name -> redoubt.admin.v1.NodeInfo
 	11,  // 6: redoubt.admin.v1.GetStatusResponse.groups:type_name -> redoubt.admin.v1.Group
 	26,  // 7: redoubt.admin.v1.GetStatusResponse.cluster:type_name -> redoubt.admin.v1.ClusterNode
 	18,  // 8: redoubt.admin.v1.GetStatusResponse.healing:type_name -> redoubt.admin.v1.Healing
-	118, // 9: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
-	119, // 10: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
-	115, // 11: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
+	120, // 9: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
+	121, // 10: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
+	117, // 11: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
 	6,   // 12: redoubt.admin.v1.WatchSiteResponse.site:type_name -> redoubt.admin.v1.GetStatusResponse
 	11,  // 13: redoubt.admin.v1.WatchSiteResponse.groups:type_name -> redoubt.admin.v1.Group
-	115, // 14: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
-	115, // 15: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
-	120, // 16: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
+	117, // 14: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
+	117, // 15: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
+	122, // 16: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
 	10,  // 17: redoubt.admin.v1.NodeInfo.certificates:type_name -> redoubt.admin.v1.Certificate
-	115, // 18: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	117, // 18: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
 	1,   // 19: redoubt.admin.v1.Group.lineage:type_name -> redoubt.admin.v1.Fork
 	0,   // 20: redoubt.admin.v1.Group.head:type_name -> redoubt.admin.v1.Position
-	115, // 21: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
+	117, // 21: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
 	0,   // 22: redoubt.admin.v1.Group.committed:type_name -> redoubt.admin.v1.Position
-	115, // 23: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
+	117, // 23: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
 	14,  // 24: redoubt.admin.v1.Group.copy:type_name -> redoubt.admin.v1.CopyProgress
 	15,  // 25: redoubt.admin.v1.Group.journal:type_name -> redoubt.admin.v1.Journal
 	16,  // 26: redoubt.admin.v1.Group.link:type_name -> redoubt.admin.v1.Link
 	17,  // 27: redoubt.admin.v1.Group.redundancy:type_name -> redoubt.admin.v1.Redundancy
 	4,   // 28: redoubt.admin.v1.Group.disks:type_name -> redoubt.admin.v1.Disk
 	24,  // 29: redoubt.admin.v1.Group.promotion:type_name -> redoubt.admin.v1.Promotion
-	81,  // 30: redoubt.admin.v1.Group.production:type_name -> redoubt.admin.v1.Production
+	83,  // 30: redoubt.admin.v1.Group.production:type_name -> redoubt.admin.v1.Production
 	25,  // 31: redoubt.admin.v1.Group.reverse:type_name -> redoubt.admin.v1.Reverse
 	31,  // 32: redoubt.admin.v1.Group.figures:type_name -> redoubt.admin.v1.GroupFigures
 	13,  // 33: redoubt.admin.v1.Group.retention:type_name -> redoubt.admin.v1.RetentionStatus
-	121, // 34: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	122, // 35: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
-	120, // 36: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
-	123, // 37: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
-	124, // 38: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
-	125, // 39: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
-	126, // 40: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
-	127, // 41: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
-	128, // 42: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
-	129, // 43: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
-	130, // 44: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
-	131, // 45: redoubt.admin.v1.Group.capture:type_name -> redoubt.admin.v1.Capture
-	132, // 46: redoubt.admin.v1.Group.archive:type_name -> redoubt.admin.v1.GroupArchive
-	89,  // 47: redoubt.admin.v1.Group.vm_failback:type_name -> redoubt.admin.v1.VMFailback
-	133, // 48: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
-	117, // 49: redoubt.admin.v1.Group.shares:type_name -> redoubt.admin.v1.Share
+	123, // 34: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	124, // 35: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
+	122, // 36: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
+	125, // 37: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
+	126, // 38: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
+	127, // 39: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
+	128, // 40: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
+	129, // 41: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
+	130, // 42: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
+	131, // 43: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
+	132, // 44: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
+	133, // 45: redoubt.admin.v1.Group.capture:type_name -> redoubt.admin.v1.Capture
+	134, // 46: redoubt.admin.v1.Group.archive:type_name -> redoubt.admin.v1.GroupArchive
+	91,  // 47: redoubt.admin.v1.Group.vm_failback:type_name -> redoubt.admin.v1.VMFailback
+	135, // 48: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
+	119, // 49: redoubt.admin.v1.Group.shares:type_name -> redoubt.admin.v1.Share
 	12,  // 50: redoubt.admin.v1.Group.rollback:type_name -> redoubt.admin.v1.UnfinishedRollback
-	115, // 51: redoubt.admin.v1.UnfinishedRollback.began:type_name -> google.protobuf.Timestamp
-	134, // 52: redoubt.admin.v1.RetentionStatus.compaction_backlog:type_name -> google.protobuf.Duration
-	135, // 53: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
+	117, // 51: redoubt.admin.v1.UnfinishedRollback.began:type_name -> google.protobuf.Timestamp
+	136, // 52: redoubt.admin.v1.RetentionStatus.compaction_backlog:type_name -> google.protobuf.Duration
+	137, // 53: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
 	32,  // 54: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
-	115, // 55: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
+	117, // 55: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
 	34,  // 56: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
 	19,  // 57: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
 	20,  // 58: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
-	115, // 59: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
-	115, // 60: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
-	115, // 61: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
+	117, // 59: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
+	117, // 60: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
+	117, // 61: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
 	21,  // 62: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
 	21,  // 63: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
 	20,  // 64: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
 	19,  // 65: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
 	0,   // 66: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
-	115, // 67: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
-	115, // 68: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
-	115, // 69: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
-	115, // 70: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
+	117, // 67: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
+	117, // 68: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
+	117, // 69: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
+	117, // 70: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
 	0,   // 71: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
 	34,  // 72: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
-	136, // 73: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
-	115, // 74: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
+	138, // 73: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
+	117, // 74: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
 	28,  // 75: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
 	27,  // 76: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
 	27,  // 77: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
@@ -11118,443 +11249,446 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	27,  // 82: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
 	33,  // 83: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
 	35,  // 84: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
-	115, // 85: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
+	117, // 85: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
 	38,  // 86: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
 	38,  // 87: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
 	38,  // 88: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
-	41,  // 89: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	127, // 90: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
-	137, // 91: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
-	138, // 92: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
-	139, // 93: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
+	43,  // 89: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	129, // 90: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
+	139, // 91: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
+	140, // 92: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
+	141, // 93: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
 	0,   // 94: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
-	115, // 95: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
-	115, // 96: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
-	140, // 97: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
-	141, // 98: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
+	117, // 95: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
+	117, // 96: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
+	142, // 97: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
+	143, // 98: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
 	0,   // 99: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
-	115, // 100: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
-	134, // 101: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
-	142, // 102: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
-	115, // 103: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
-	115, // 104: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
-	0,   // 105: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
-	115, // 106: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
-	115, // 107: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
-	115, // 108: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
-	42,  // 109: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
-	41,  // 110: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	134, // 111: redoubt.admin.v1.GetRetentionResponse.compaction_backlog:type_name -> google.protobuf.Duration
-	135, // 112: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
-	143, // 113: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
-	115, // 114: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
-	115, // 115: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
-	115, // 116: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
-	46,  // 117: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
-	46,  // 118: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
-	41,  // 119: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	115, // 120: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
-	143, // 121: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	3,   // 122: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	115, // 123: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
-	42,  // 124: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	143, // 125: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	143, // 126: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	3,   // 127: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	115, // 128: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
-	42,  // 129: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	115, // 130: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
-	62,  // 131: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
-	0,   // 132: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
-	115, // 133: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
-	4,   // 134: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
-	115, // 135: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
-	63,  // 136: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
-	123, // 137: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
-	3,   // 138: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	66,  // 139: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
-	67,  // 140: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
-	68,  // 141: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
-	0,   // 142: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
-	115, // 143: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
-	3,   // 144: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	62,  // 145: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	3,   // 146: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	24,  // 147: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	62,  // 148: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	121, // 149: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	144, // 150: redoubt.admin.v1.UnplannedFailoverResponse.power_off:type_name -> redoubt.admin.v1.PowerOff
-	3,   // 151: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	24,  // 152: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	62,  // 153: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
-	0,   // 154: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
-	62,  // 155: redoubt.admin.v1.MoveProductionResponse.export:type_name -> redoubt.admin.v1.Export
-	115, // 156: redoubt.admin.v1.Production.moved:type_name -> google.protobuf.Timestamp
-	0,   // 157: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
-	111, // 158: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
-	89,  // 159: redoubt.admin.v1.StartVMFailbackResponse.failback:type_name -> redoubt.admin.v1.VMFailback
-	93,  // 160: redoubt.admin.v1.VMFailback.result:type_name -> redoubt.admin.v1.FailbackResponse
-	134, // 161: redoubt.admin.v1.RollbackRequest.step_timeout:type_name -> google.protobuf.Duration
-	115, // 162: redoubt.admin.v1.RollbackResponse.time:type_name -> google.protobuf.Timestamp
-	93,  // 163: redoubt.admin.v1.RollbackResponse.failback:type_name -> redoubt.admin.v1.FailbackResponse
-	0,   // 164: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
-	117, // 165: redoubt.admin.v1.FailbackResponse.shares:type_name -> redoubt.admin.v1.Share
-	3,   // 166: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	90,  // 167: redoubt.admin.v1.CheckFailoverResponse.vm:type_name -> redoubt.admin.v1.FailbackVM
-	96,  // 168: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
-	145, // 169: redoubt.admin.v1.CheckFailoverResponse.outage:type_name -> redoubt.admin.v1.OutageEstimate
-	146, // 170: redoubt.admin.v1.CheckFailoverResponse.consequences:type_name -> redoubt.admin.v1.Consequence
-	26,  // 171: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	26,  // 172: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	26,  // 173: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	26,  // 174: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	109, // 175: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
-	0,   // 176: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
-	115, // 177: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
-	0,   // 178: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
-	115, // 179: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
-	115, // 180: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
-	115, // 181: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
-	115, // 182: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
-	110, // 183: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
-	111, // 184: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
-	113, // 185: redoubt.admin.v1.LossReceipt.missing_disks:type_name -> redoubt.admin.v1.LossReceipt.MissingDisksEntry
-	114, // 186: redoubt.admin.v1.LossReceipt.branch_writes:type_name -> redoubt.admin.v1.LossReceipt.BranchWritesEntry
-	115, // 187: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
-	2,   // 188: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
-	2,   // 189: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
-	146, // 190: redoubt.admin.v1.ErrorDetail.consequences:type_name -> redoubt.admin.v1.Consequence
-	5,   // 191: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
-	36,  // 192: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
-	7,   // 193: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
-	147, // 194: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
-	148, // 195: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
-	149, // 196: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
-	150, // 197: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
-	151, // 198: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
-	152, // 199: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
-	153, // 200: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
-	154, // 201: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
-	155, // 202: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
-	156, // 203: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
-	157, // 204: redoubt.admin.v1.AdminService.RestoreFiles:input_type -> redoubt.admin.v1.RestoreFilesRequest
-	158, // 205: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
-	159, // 206: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
-	160, // 207: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
-	161, // 208: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
-	162, // 209: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
-	60,  // 210: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	107, // 211: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	163, // 212: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
-	164, // 213: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
-	165, // 214: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
-	166, // 215: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
-	167, // 216: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
-	168, // 217: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
-	39,  // 218: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	169, // 219: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	170, // 220: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	171, // 221: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	43,  // 222: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	45,  // 223: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	48,  // 224: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	172, // 225: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
-	173, // 226: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
-	174, // 227: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
-	175, // 228: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
-	50,  // 229: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	52,  // 230: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	54,  // 231: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	58,  // 232: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	56,  // 233: redoubt.admin.v1.AdminService.AcceptLoss:input_type -> redoubt.admin.v1.AcceptLossRequest
-	176, // 234: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
-	177, // 235: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
-	178, // 236: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
-	179, // 237: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
-	180, // 238: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
-	69,  // 239: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	71,  // 240: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	73,  // 241: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	75,  // 242: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	77,  // 243: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	79,  // 244: redoubt.admin.v1.AdminService.MoveProduction:input_type -> redoubt.admin.v1.MoveProductionRequest
-	82,  // 245: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	84,  // 246: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	22,  // 247: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	64,  // 248: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	181, // 249: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	182, // 250: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	183, // 251: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	184, // 252: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	185, // 253: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
-	186, // 254: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
-	187, // 255: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
-	188, // 256: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
-	189, // 257: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
-	190, // 258: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
-	191, // 259: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
-	192, // 260: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
-	193, // 261: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
-	194, // 262: redoubt.admin.v1.AdminService.ConnectVCenter:input_type -> redoubt.admin.v1.ConnectVCenterRequest
-	195, // 263: redoubt.admin.v1.AdminService.DisconnectVCenter:input_type -> redoubt.admin.v1.DisconnectVCenterRequest
-	196, // 264: redoubt.admin.v1.AdminService.GetVCenter:input_type -> redoubt.admin.v1.GetVCenterRequest
-	197, // 265: redoubt.admin.v1.AdminService.ForgetVCenterMatch:input_type -> redoubt.admin.v1.ForgetVCenterMatchRequest
-	198, // 266: redoubt.admin.v1.AdminService.ListVCenterMachines:input_type -> redoubt.admin.v1.ListVCenterMachinesRequest
-	199, // 267: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
-	200, // 268: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	201, // 269: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	202, // 270: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	203, // 271: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	86,  // 272: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	87,  // 273: redoubt.admin.v1.AdminService.StartVMFailback:input_type -> redoubt.admin.v1.StartVMFailbackRequest
-	91,  // 274: redoubt.admin.v1.AdminService.Rollback:input_type -> redoubt.admin.v1.RollbackRequest
-	204, // 275: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	94,  // 276: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
-	205, // 277: redoubt.admin.v1.AdminService.PreviewCall:input_type -> redoubt.admin.v1.PreviewCallRequest
-	206, // 278: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
-	207, // 279: redoubt.admin.v1.AdminService.DismissChecklistItem:input_type -> redoubt.admin.v1.DismissChecklistItemRequest
-	97,  // 280: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
-	208, // 281: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	209, // 282: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	210, // 283: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	211, // 284: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	212, // 285: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	213, // 286: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	214, // 287: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	215, // 288: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	216, // 289: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	217, // 290: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	218, // 291: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	219, // 292: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	220, // 293: redoubt.admin.v1.AdminService.Bisect:input_type -> redoubt.admin.v1.BisectRequest
-	221, // 294: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	222, // 295: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	223, // 296: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	224, // 297: redoubt.admin.v1.AdminService.ShareDisk:input_type -> redoubt.admin.v1.ShareDiskRequest
-	225, // 298: redoubt.admin.v1.AdminService.UnshareDisk:input_type -> redoubt.admin.v1.UnshareDiskRequest
-	226, // 299: redoubt.admin.v1.AdminService.CheckSharing:input_type -> redoubt.admin.v1.CheckSharingRequest
-	227, // 300: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	228, // 301: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
-	229, // 302: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
-	230, // 303: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	231, // 304: redoubt.admin.v1.AdminService.ReleaseMachine:input_type -> redoubt.admin.v1.ReleaseMachineRequest
-	232, // 305: redoubt.admin.v1.AdminService.ListHostDisks:input_type -> redoubt.admin.v1.ListHostDisksRequest
-	233, // 306: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	234, // 307: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	235, // 308: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	236, // 309: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	237, // 310: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	238, // 311: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	239, // 312: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	240, // 313: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	241, // 314: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	242, // 315: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	243, // 316: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	242, // 317: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	242, // 318: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	244, // 319: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	245, // 320: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
-	246, // 321: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
-	247, // 322: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
-	248, // 323: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
-	249, // 324: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	250, // 325: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	99,  // 326: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	101, // 327: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	103, // 328: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	105, // 329: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	251, // 330: redoubt.admin.v1.AdminService.GetSiteSettings:input_type -> redoubt.admin.v1.GetSiteSettingsRequest
-	252, // 331: redoubt.admin.v1.AdminService.CheckSetting:input_type -> redoubt.admin.v1.CheckSettingRequest
-	253, // 332: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	254, // 333: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	255, // 334: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	256, // 335: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	257, // 336: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	258, // 337: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	259, // 338: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	260, // 339: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	261, // 340: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	262, // 341: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	263, // 342: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	264, // 343: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	265, // 344: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	266, // 345: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	267, // 346: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	268, // 347: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	269, // 348: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	270, // 349: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	271, // 350: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	272, // 351: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	273, // 352: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	274, // 353: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 354: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	37,  // 355: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 356: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	275, // 357: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	276, // 358: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	277, // 359: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	278, // 360: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
-	279, // 361: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
-	280, // 362: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	281, // 363: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	65,  // 364: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	282, // 365: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	283, // 366: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	284, // 367: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
-	285, // 368: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	286, // 369: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	287, // 370: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	288, // 371: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	289, // 372: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	61,  // 373: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	108, // 374: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	290, // 375: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	291, // 376: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	292, // 377: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	293, // 378: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	294, // 379: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	295, // 380: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	40,  // 381: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	296, // 382: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	297, // 383: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	298, // 384: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	44,  // 385: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	47,  // 386: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	49,  // 387: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	299, // 388: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	300, // 389: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	301, // 390: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	301, // 391: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	51,  // 392: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	53,  // 393: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	55,  // 394: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	59,  // 395: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	57,  // 396: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
-	302, // 397: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
-	303, // 398: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
-	304, // 399: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
-	305, // 400: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
-	306, // 401: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
-	70,  // 402: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	72,  // 403: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	74,  // 404: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	76,  // 405: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	78,  // 406: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	80,  // 407: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
-	83,  // 408: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	85,  // 409: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	23,  // 410: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	65,  // 411: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	307, // 412: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	308, // 413: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	309, // 414: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	310, // 415: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	311, // 416: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	312, // 417: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	313, // 418: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	314, // 419: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	315, // 420: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	316, // 421: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	317, // 422: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	318, // 423: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	319, // 424: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	320, // 425: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
-	321, // 426: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
-	322, // 427: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
-	323, // 428: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
-	324, // 429: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
-	325, // 430: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	326, // 431: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	327, // 432: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	328, // 433: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	329, // 434: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	93,  // 435: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	88,  // 436: redoubt.admin.v1.AdminService.StartVMFailback:output_type -> redoubt.admin.v1.StartVMFailbackResponse
-	92,  // 437: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
-	330, // 438: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	95,  // 439: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	331, // 440: redoubt.admin.v1.AdminService.PreviewCall:output_type -> redoubt.admin.v1.PreviewCallResponse
-	332, // 441: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	333, // 442: redoubt.admin.v1.AdminService.DismissChecklistItem:output_type -> redoubt.admin.v1.DismissChecklistItemResponse
-	98,  // 443: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	334, // 444: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	335, // 445: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	336, // 446: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	337, // 447: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	338, // 448: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	339, // 449: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	340, // 450: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	341, // 451: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	342, // 452: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	343, // 453: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	344, // 454: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	345, // 455: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	346, // 456: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
-	347, // 457: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	348, // 458: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	349, // 459: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	350, // 460: redoubt.admin.v1.AdminService.ShareDisk:output_type -> redoubt.admin.v1.ShareDiskResponse
-	351, // 461: redoubt.admin.v1.AdminService.UnshareDisk:output_type -> redoubt.admin.v1.UnshareDiskResponse
-	352, // 462: redoubt.admin.v1.AdminService.CheckSharing:output_type -> redoubt.admin.v1.CheckSharingResponse
-	353, // 463: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	354, // 464: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
-	355, // 465: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	356, // 466: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	356, // 467: redoubt.admin.v1.AdminService.ReleaseMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	357, // 468: redoubt.admin.v1.AdminService.ListHostDisks:output_type -> redoubt.admin.v1.ListHostDisksResponse
-	358, // 469: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	359, // 470: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	360, // 471: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	361, // 472: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	362, // 473: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	363, // 474: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	364, // 475: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	365, // 476: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	366, // 477: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	366, // 478: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	366, // 479: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	366, // 480: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	366, // 481: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	367, // 482: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	368, // 483: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
-	369, // 484: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
-	370, // 485: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
-	371, // 486: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
-	372, // 487: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	373, // 488: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	100, // 489: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	102, // 490: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	104, // 491: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	106, // 492: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	374, // 493: redoubt.admin.v1.AdminService.GetSiteSettings:output_type -> redoubt.admin.v1.GetSiteSettingsResponse
-	375, // 494: redoubt.admin.v1.AdminService.CheckSetting:output_type -> redoubt.admin.v1.CheckSettingResponse
-	376, // 495: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	377, // 496: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	378, // 497: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	379, // 498: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	380, // 499: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	381, // 500: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	382, // 501: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	383, // 502: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	384, // 503: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	385, // 504: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	386, // 505: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	387, // 506: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	388, // 507: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	389, // 508: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	390, // 509: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	391, // 510: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	392, // 511: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	393, // 512: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	394, // 513: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	395, // 514: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	396, // 515: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	397, // 516: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	354, // [354:517] is the sub-list for method output_type
-	191, // [191:354] is the sub-list for method input_type
-	191, // [191:191] is the sub-list for extension type_name
-	191, // [191:191] is the sub-list for extension extendee
-	0,   // [0:191] is the sub-list for field type_name
+	117, // 100: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
+	136, // 101: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
+	144, // 102: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
+	0,   // 103: redoubt.admin.v1.KeepLiveFilesResponse.position:type_name -> redoubt.admin.v1.Position
+	117, // 104: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
+	117, // 105: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
+	0,   // 106: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
+	117, // 107: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
+	117, // 108: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
+	117, // 109: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
+	44,  // 110: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
+	43,  // 111: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	136, // 112: redoubt.admin.v1.GetRetentionResponse.compaction_backlog:type_name -> google.protobuf.Duration
+	137, // 113: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
+	145, // 114: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
+	117, // 115: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
+	117, // 116: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
+	117, // 117: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
+	48,  // 118: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
+	48,  // 119: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
+	43,  // 120: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	117, // 121: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
+	145, // 122: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	3,   // 123: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	117, // 124: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
+	44,  // 125: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	145, // 126: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	145, // 127: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	3,   // 128: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	117, // 129: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
+	44,  // 130: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	117, // 131: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
+	64,  // 132: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
+	0,   // 133: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
+	117, // 134: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
+	4,   // 135: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
+	117, // 136: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
+	65,  // 137: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
+	125, // 138: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
+	3,   // 139: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	68,  // 140: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
+	69,  // 141: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
+	70,  // 142: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
+	0,   // 143: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
+	117, // 144: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
+	3,   // 145: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	64,  // 146: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	3,   // 147: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	24,  // 148: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	64,  // 149: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	123, // 150: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	146, // 151: redoubt.admin.v1.UnplannedFailoverResponse.power_off:type_name -> redoubt.admin.v1.PowerOff
+	3,   // 152: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	24,  // 153: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	64,  // 154: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
+	0,   // 155: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
+	64,  // 156: redoubt.admin.v1.MoveProductionResponse.export:type_name -> redoubt.admin.v1.Export
+	117, // 157: redoubt.admin.v1.Production.moved:type_name -> google.protobuf.Timestamp
+	0,   // 158: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
+	113, // 159: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
+	91,  // 160: redoubt.admin.v1.StartVMFailbackResponse.failback:type_name -> redoubt.admin.v1.VMFailback
+	95,  // 161: redoubt.admin.v1.VMFailback.result:type_name -> redoubt.admin.v1.FailbackResponse
+	136, // 162: redoubt.admin.v1.RollbackRequest.step_timeout:type_name -> google.protobuf.Duration
+	117, // 163: redoubt.admin.v1.RollbackResponse.time:type_name -> google.protobuf.Timestamp
+	95,  // 164: redoubt.admin.v1.RollbackResponse.failback:type_name -> redoubt.admin.v1.FailbackResponse
+	0,   // 165: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
+	119, // 166: redoubt.admin.v1.FailbackResponse.shares:type_name -> redoubt.admin.v1.Share
+	3,   // 167: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	92,  // 168: redoubt.admin.v1.CheckFailoverResponse.vm:type_name -> redoubt.admin.v1.FailbackVM
+	98,  // 169: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
+	147, // 170: redoubt.admin.v1.CheckFailoverResponse.outage:type_name -> redoubt.admin.v1.OutageEstimate
+	148, // 171: redoubt.admin.v1.CheckFailoverResponse.consequences:type_name -> redoubt.admin.v1.Consequence
+	26,  // 172: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	26,  // 173: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	26,  // 174: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	26,  // 175: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	111, // 176: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
+	0,   // 177: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
+	117, // 178: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
+	0,   // 179: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
+	117, // 180: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
+	117, // 181: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
+	117, // 182: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
+	117, // 183: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
+	112, // 184: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
+	113, // 185: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
+	115, // 186: redoubt.admin.v1.LossReceipt.missing_disks:type_name -> redoubt.admin.v1.LossReceipt.MissingDisksEntry
+	116, // 187: redoubt.admin.v1.LossReceipt.branch_writes:type_name -> redoubt.admin.v1.LossReceipt.BranchWritesEntry
+	117, // 188: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
+	2,   // 189: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
+	2,   // 190: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
+	148, // 191: redoubt.admin.v1.ErrorDetail.consequences:type_name -> redoubt.admin.v1.Consequence
+	5,   // 192: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
+	36,  // 193: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
+	7,   // 194: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
+	149, // 195: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
+	150, // 196: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
+	151, // 197: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
+	152, // 198: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
+	153, // 199: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
+	154, // 200: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
+	155, // 201: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
+	156, // 202: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
+	157, // 203: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
+	158, // 204: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
+	159, // 205: redoubt.admin.v1.AdminService.RestoreFiles:input_type -> redoubt.admin.v1.RestoreFilesRequest
+	41,  // 206: redoubt.admin.v1.AdminService.KeepLiveFiles:input_type -> redoubt.admin.v1.KeepLiveFilesRequest
+	160, // 207: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
+	161, // 208: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
+	162, // 209: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
+	163, // 210: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
+	164, // 211: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
+	62,  // 212: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	109, // 213: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	165, // 214: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
+	166, // 215: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
+	167, // 216: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
+	168, // 217: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
+	169, // 218: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
+	170, // 219: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
+	39,  // 220: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	171, // 221: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	172, // 222: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	173, // 223: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	45,  // 224: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	47,  // 225: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	50,  // 226: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	174, // 227: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
+	175, // 228: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
+	176, // 229: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
+	177, // 230: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
+	52,  // 231: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	54,  // 232: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	56,  // 233: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	60,  // 234: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	58,  // 235: redoubt.admin.v1.AdminService.AcceptLoss:input_type -> redoubt.admin.v1.AcceptLossRequest
+	178, // 236: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
+	179, // 237: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
+	180, // 238: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
+	181, // 239: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
+	182, // 240: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
+	71,  // 241: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	73,  // 242: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	75,  // 243: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	77,  // 244: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	79,  // 245: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	81,  // 246: redoubt.admin.v1.AdminService.MoveProduction:input_type -> redoubt.admin.v1.MoveProductionRequest
+	84,  // 247: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	86,  // 248: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	22,  // 249: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	66,  // 250: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	183, // 251: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	184, // 252: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	185, // 253: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	186, // 254: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	187, // 255: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
+	188, // 256: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
+	189, // 257: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
+	190, // 258: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
+	191, // 259: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
+	192, // 260: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
+	193, // 261: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
+	194, // 262: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
+	195, // 263: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
+	196, // 264: redoubt.admin.v1.AdminService.ConnectVCenter:input_type -> redoubt.admin.v1.ConnectVCenterRequest
+	197, // 265: redoubt.admin.v1.AdminService.DisconnectVCenter:input_type -> redoubt.admin.v1.DisconnectVCenterRequest
+	198, // 266: redoubt.admin.v1.AdminService.GetVCenter:input_type -> redoubt.admin.v1.GetVCenterRequest
+	199, // 267: redoubt.admin.v1.AdminService.ForgetVCenterMatch:input_type -> redoubt.admin.v1.ForgetVCenterMatchRequest
+	200, // 268: redoubt.admin.v1.AdminService.ListVCenterMachines:input_type -> redoubt.admin.v1.ListVCenterMachinesRequest
+	201, // 269: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
+	202, // 270: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	203, // 271: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	204, // 272: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	205, // 273: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	88,  // 274: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	89,  // 275: redoubt.admin.v1.AdminService.StartVMFailback:input_type -> redoubt.admin.v1.StartVMFailbackRequest
+	93,  // 276: redoubt.admin.v1.AdminService.Rollback:input_type -> redoubt.admin.v1.RollbackRequest
+	206, // 277: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	96,  // 278: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
+	207, // 279: redoubt.admin.v1.AdminService.PreviewCall:input_type -> redoubt.admin.v1.PreviewCallRequest
+	208, // 280: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
+	209, // 281: redoubt.admin.v1.AdminService.DismissChecklistItem:input_type -> redoubt.admin.v1.DismissChecklistItemRequest
+	99,  // 282: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
+	210, // 283: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	211, // 284: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	212, // 285: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	213, // 286: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	214, // 287: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	215, // 288: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	216, // 289: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	217, // 290: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	218, // 291: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	219, // 292: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	220, // 293: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	221, // 294: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	222, // 295: redoubt.admin.v1.AdminService.Bisect:input_type -> redoubt.admin.v1.BisectRequest
+	223, // 296: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	224, // 297: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	225, // 298: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	226, // 299: redoubt.admin.v1.AdminService.ShareDisk:input_type -> redoubt.admin.v1.ShareDiskRequest
+	227, // 300: redoubt.admin.v1.AdminService.UnshareDisk:input_type -> redoubt.admin.v1.UnshareDiskRequest
+	228, // 301: redoubt.admin.v1.AdminService.CheckSharing:input_type -> redoubt.admin.v1.CheckSharingRequest
+	229, // 302: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	230, // 303: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
+	231, // 304: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
+	232, // 305: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
+	233, // 306: redoubt.admin.v1.AdminService.ReleaseMachine:input_type -> redoubt.admin.v1.ReleaseMachineRequest
+	234, // 307: redoubt.admin.v1.AdminService.ListHostDisks:input_type -> redoubt.admin.v1.ListHostDisksRequest
+	235, // 308: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	236, // 309: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	237, // 310: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	238, // 311: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	239, // 312: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	240, // 313: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	241, // 314: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	242, // 315: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	243, // 316: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	244, // 317: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	245, // 318: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	244, // 319: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	244, // 320: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	246, // 321: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	247, // 322: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
+	248, // 323: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
+	249, // 324: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
+	250, // 325: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
+	251, // 326: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	252, // 327: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	101, // 328: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	103, // 329: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	105, // 330: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	107, // 331: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	253, // 332: redoubt.admin.v1.AdminService.GetSiteSettings:input_type -> redoubt.admin.v1.GetSiteSettingsRequest
+	254, // 333: redoubt.admin.v1.AdminService.CheckSetting:input_type -> redoubt.admin.v1.CheckSettingRequest
+	255, // 334: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	256, // 335: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	257, // 336: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	258, // 337: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	259, // 338: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	260, // 339: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	261, // 340: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	262, // 341: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	263, // 342: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	264, // 343: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	265, // 344: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	266, // 345: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	267, // 346: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	268, // 347: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	269, // 348: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	270, // 349: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	271, // 350: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	272, // 351: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	273, // 352: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	274, // 353: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	275, // 354: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	276, // 355: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 356: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	37,  // 357: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 358: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	277, // 359: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	278, // 360: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	279, // 361: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	280, // 362: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	281, // 363: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	282, // 364: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	283, // 365: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	67,  // 366: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	284, // 367: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	285, // 368: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	286, // 369: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
+	42,  // 370: redoubt.admin.v1.AdminService.KeepLiveFiles:output_type -> redoubt.admin.v1.KeepLiveFilesResponse
+	287, // 371: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	288, // 372: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	289, // 373: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	290, // 374: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	291, // 375: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	63,  // 376: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	110, // 377: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	292, // 378: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	293, // 379: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	294, // 380: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	295, // 381: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	296, // 382: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	297, // 383: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	40,  // 384: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	298, // 385: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	299, // 386: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	300, // 387: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	46,  // 388: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	49,  // 389: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	51,  // 390: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	301, // 391: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	302, // 392: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	303, // 393: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	303, // 394: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	53,  // 395: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	55,  // 396: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	57,  // 397: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	61,  // 398: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	59,  // 399: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
+	304, // 400: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
+	305, // 401: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
+	306, // 402: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
+	307, // 403: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
+	308, // 404: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
+	72,  // 405: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	74,  // 406: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	76,  // 407: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	78,  // 408: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	80,  // 409: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	82,  // 410: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
+	85,  // 411: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	87,  // 412: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	23,  // 413: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	67,  // 414: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	309, // 415: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	310, // 416: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	311, // 417: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	312, // 418: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	313, // 419: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	314, // 420: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	315, // 421: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	316, // 422: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	317, // 423: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	318, // 424: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	319, // 425: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	320, // 426: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	321, // 427: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	322, // 428: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
+	323, // 429: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
+	324, // 430: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
+	325, // 431: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
+	326, // 432: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
+	327, // 433: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	328, // 434: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	329, // 435: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	330, // 436: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	331, // 437: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	95,  // 438: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	90,  // 439: redoubt.admin.v1.AdminService.StartVMFailback:output_type -> redoubt.admin.v1.StartVMFailbackResponse
+	94,  // 440: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
+	332, // 441: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	97,  // 442: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	333, // 443: redoubt.admin.v1.AdminService.PreviewCall:output_type -> redoubt.admin.v1.PreviewCallResponse
+	334, // 444: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	335, // 445: redoubt.admin.v1.AdminService.DismissChecklistItem:output_type -> redoubt.admin.v1.DismissChecklistItemResponse
+	100, // 446: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	336, // 447: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	337, // 448: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	338, // 449: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	339, // 450: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	340, // 451: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	341, // 452: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	342, // 453: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	343, // 454: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	344, // 455: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	345, // 456: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	346, // 457: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	347, // 458: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	348, // 459: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
+	349, // 460: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	350, // 461: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	351, // 462: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	352, // 463: redoubt.admin.v1.AdminService.ShareDisk:output_type -> redoubt.admin.v1.ShareDiskResponse
+	353, // 464: redoubt.admin.v1.AdminService.UnshareDisk:output_type -> redoubt.admin.v1.UnshareDiskResponse
+	354, // 465: redoubt.admin.v1.AdminService.CheckSharing:output_type -> redoubt.admin.v1.CheckSharingResponse
+	355, // 466: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	356, // 467: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
+	357, // 468: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	358, // 469: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	358, // 470: redoubt.admin.v1.AdminService.ReleaseMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	359, // 471: redoubt.admin.v1.AdminService.ListHostDisks:output_type -> redoubt.admin.v1.ListHostDisksResponse
+	360, // 472: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	361, // 473: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	362, // 474: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	363, // 475: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	364, // 476: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	365, // 477: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	366, // 478: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	367, // 479: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	368, // 480: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	368, // 481: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	368, // 482: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	368, // 483: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	368, // 484: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	369, // 485: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	370, // 486: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
+	371, // 487: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
+	372, // 488: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
+	373, // 489: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
+	374, // 490: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	375, // 491: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	102, // 492: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	104, // 493: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	106, // 494: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	108, // 495: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	376, // 496: redoubt.admin.v1.AdminService.GetSiteSettings:output_type -> redoubt.admin.v1.GetSiteSettingsResponse
+	377, // 497: redoubt.admin.v1.AdminService.CheckSetting:output_type -> redoubt.admin.v1.CheckSettingResponse
+	378, // 498: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	379, // 499: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	380, // 500: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	381, // 501: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	382, // 502: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	383, // 503: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	384, // 504: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	385, // 505: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	386, // 506: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	387, // 507: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	388, // 508: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	389, // 509: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	390, // 510: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	391, // 511: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	392, // 512: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	393, // 513: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	394, // 514: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	395, // 515: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	396, // 516: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	397, // 517: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	398, // 518: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	399, // 519: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	356, // [356:520] is the sub-list for method output_type
+	192, // [192:356] is the sub-list for method input_type
+	192, // [192:192] is the sub-list for extension type_name
+	192, // [192:192] is the sub-list for extension extendee
+	0,   // [0:192] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_admin_proto_init() }
@@ -11614,19 +11748,19 @@ func file_admin_v1_admin_proto_init() {
 	file_admin_v1_admin_proto_msgTypes[26].OneofWrappers = []any{}
 	file_admin_v1_admin_proto_msgTypes[30].OneofWrappers = []any{}
 	file_admin_v1_admin_proto_msgTypes[33].OneofWrappers = []any{}
-	file_admin_v1_admin_proto_msgTypes[65].OneofWrappers = []any{
+	file_admin_v1_admin_proto_msgTypes[67].OneofWrappers = []any{
 		(*ReadPointResponse_Header)(nil),
 		(*ReadPointResponse_Data)(nil),
 		(*ReadPointResponse_End)(nil),
 	}
-	file_admin_v1_admin_proto_msgTypes[109].OneofWrappers = []any{}
+	file_admin_v1_admin_proto_msgTypes[111].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_admin_proto_rawDesc), len(file_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   115,
+			NumMessages:   117,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,6 +25,7 @@ type fileCopy struct {
 	group, path, to              string
 	force, recursive, tar, trust bool
 	dryRun, delete, allowOpen    bool
+	restoring                    bool   // the command is "files restore"
 	only                         string // see ReadTreeRequest
 	command                      string // as in "redoubt files get"
 
@@ -37,6 +38,8 @@ type fileCopy struct {
 	size   uint64
 	counts *filetree.Counts // nil unless a tree was extracted
 	newer  []string
+
+	previous, previousBookmark string // the recovery point that has the replaced files; empty if there is none
 }
 
 func filesGetCommand(a *app, at *string) *cobra.Command {
@@ -178,6 +181,9 @@ func (g *fileCopy) copyInto(ctx context.Context, dir *os.File, name string, inPl
 	if err := g.prepare(ctx, p, name); err != nil || g.dryRun {
 		return err
 	}
+	if err := g.keepLiveFiles(ctx, p); err != nil {
+		return err
+	}
 	for _, suffix := range g.suffixes() {
 		var err error
 		if g.recursive {
@@ -187,6 +193,9 @@ func (g *fileCopy) copyInto(ctx context.Context, dir *os.File, name string, inPl
 		}
 		if err != nil {
 			g.warn(p.Interrupted())
+			if g.previous != "" {
+				g.warn([]string{"recovery point " + g.previous + " has the files as they were before this command"})
+			}
 			return err
 		}
 		if suffix != "" {
@@ -225,6 +234,9 @@ func (g *fileCopy) print() error {
 		if g.counts != nil {
 			out["entries"] = g.counts
 		}
+		if g.previous != "" {
+			out["previous_point"], out["previous_bookmark"] = g.previous, g.previousBookmark
+		}
 		if len(g.newer) > 0 {
 			out[newer] = g.newer
 		}
@@ -233,6 +245,9 @@ func (g *fileCopy) print() error {
 	pairs := []string{"file", g.to, "point", join(g.found.Point, stamp(g.found.Time)), "size", iec(g.size)}
 	if g.counts != nil {
 		pairs = append(pairs, "entries", fmt.Sprint(g.counts.Restored))
+	}
+	if g.previous != "" {
+		pairs = append(pairs, "previous files", join(g.previous, "bookmark:"+g.previousBookmark))
 	}
 	fields(g.out, pairs...)
 	for _, name := range g.newer {

@@ -3,10 +3,14 @@ package main
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"strings"
 
+	"google.golang.org/protobuf/encoding/protojson"
+
 	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/restore/filerestore"
 	"github.com/redoubt-dr/redoubt/internal/restore/filetree"
 )
@@ -42,15 +46,24 @@ func (g *fileCopy) prepare(ctx context.Context, p *filerestore.Plan, name string
 	warnings, err := p.Check(g.to)
 	if g.warn(warnings); g.dryRun {
 		g.warn(g.inspector.Warnings(ctx))
-		return cmp.Or(g.printPlan(p), err, p.Incomplete(g.to))
+		lost, previewErr := g.previewLiveFiles(ctx, p)
+		return cmp.Or(g.printPlan(p, lost), err, previewErr, p.Incomplete(g.to))
 	}
 	return err
 }
 
-func (g *fileCopy) printPlan(p *filerestore.Plan) error {
+func (g *fileCopy) printPlan(p *filerestore.Plan, lost []*adminv1.Consequence) error {
 	if g.json {
+		consequences := []json.RawMessage{}
+		for _, c := range lost {
+			text, err := protojson.MarshalOptions{UseProtoNames: true, EmitUnpopulated: true}.Marshal(c)
+			if err != nil {
+				return err
+			}
+			consequences = append(consequences, text)
+		}
 		return g.printJSON(map[string]any{"file": g.to, "point": g.found.Point, "time": stamp(g.found.Time), "dry_run": true,
-			"changes": append([]filerestore.Change{}, p.Changes...), "unchanged": p.Unchanged})
+			"changes": append([]filerestore.Change{}, p.Changes...), "unchanged": p.Unchanged, "consequences": consequences})
 	}
 	fields(g.out, "file", g.to, "point", join(g.found.Point, stamp(g.found.Time)))
 	for _, c := range p.Changes {
@@ -59,6 +72,7 @@ func (g *fileCopy) printPlan(p *filerestore.Plan) error {
 		}
 		fmt.Fprintf(verbatim(g.out), "%-7s  %s%s\n", c.Action, fileName([]byte(c.Path)), c.Reason)
 	}
+	printAcceptance(g.out, lost)
 	fmt.Fprintf(g.out, "entries that look unchanged: %d; this was a dry run, so nothing was changed\n", p.Unchanged)
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func filesRestoreCommand(a *app) *cobra.Command {
-	g := &fileCopy{app: a, recursive: true, command: "redoubt files restore"}
+	g := &fileCopy{app: a, recursive: true, restoring: true, command: "redoubt files restore"}
 	var at string
 	c := &cobra.Command{
 		Use: "restore GROUP PATH", Short: "put a file or a directory back onto the protected host", Args: args("GROUP", "PATH"),
@@ -26,7 +26,8 @@ It first waits up to 15 seconds for the host's latest writes. If the file was ov
 An SQLite database comes with its -wal or -journal file.
 
 --force replaces the files, and restores the owners and modes of directories. It changes nothing if a process is
-using one of the files. Files that the recovery point lacks are named, and removed only with --delete.`,
+using one of the files. Files that the recovery point lacks are named, and removed only with --delete. The
+present files first become a recovery point, which the output names. If that is impossible, the command asks, or needs --yes.`,
 		Example: "  redoubt files restore shop /srv/shop/orders/march.csv\n  redoubt files restore shop /srv/shop/orders --at yesterday --force --delete --dry-run",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			host, err := a.localHost(c.Context(), args[0])

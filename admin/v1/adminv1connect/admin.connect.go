@@ -81,6 +81,9 @@ const (
 	// AdminServiceRestoreFilesProcedure is the fully-qualified name of the AdminService's RestoreFiles
 	// RPC.
 	AdminServiceRestoreFilesProcedure = "/redoubt.admin.v1.AdminService/RestoreFiles"
+	// AdminServiceKeepLiveFilesProcedure is the fully-qualified name of the AdminService's
+	// KeepLiveFiles RPC.
+	AdminServiceKeepLiveFilesProcedure = "/redoubt.admin.v1.AdminService/KeepLiveFiles"
 	// AdminServiceListEventsProcedure is the fully-qualified name of the AdminService's ListEvents RPC.
 	AdminServiceListEventsProcedure = "/redoubt.admin.v1.AdminService/ListEvents"
 	// AdminServiceVerifyEventsProcedure is the fully-qualified name of the AdminService's VerifyEvents
@@ -503,6 +506,9 @@ type AdminServiceClient interface {
 	// RestoreFiles copies a file or directory of a point into a new, private directory on the protected
 	// volume (source; a target forwards it).
 	RestoreFiles(context.Context, *v1.RestoreFilesRequest) (*v1.RestoreFilesResponse, error)
+	// KeepLiveFiles makes a group's present state a recovery point, before the caller replaces files on its
+	// volumes. The caller has flushed the file systems (source).
+	KeepLiveFiles(context.Context, *v1.KeepLiveFilesRequest) (*v1.KeepLiveFilesResponse, error)
 	// ListEvents returns a page of the site's event log (target).
 	ListEvents(context.Context, *v1.ListEventsRequest) (*v1.ListEventsResponse, error)
 	// VerifyEvents has every node check its copy of the event log (target).
@@ -922,6 +928,12 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+AdminServiceRestoreFilesProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("RestoreFiles")),
+			connect.WithClientOptions(opts...),
+		),
+		keepLiveFiles: connect.NewClient[v1.KeepLiveFilesRequest, v1.KeepLiveFilesResponse](
+			httpClient,
+			baseURL+AdminServiceKeepLiveFilesProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("KeepLiveFiles")),
 			connect.WithClientOptions(opts...),
 		),
 		listEvents: connect.NewClient[v1.ListEventsRequest, v1.ListEventsResponse](
@@ -1885,6 +1897,7 @@ type adminServiceClient struct {
 	readTree             *connect.Client[v1.ReadTreeRequest, v1.ReadTreeResponse]
 	listFileVersions     *connect.Client[v1.ListFileVersionsRequest, v1.ListFileVersionsResponse]
 	restoreFiles         *connect.Client[v1.RestoreFilesRequest, v1.RestoreFilesResponse]
+	keepLiveFiles        *connect.Client[v1.KeepLiveFilesRequest, v1.KeepLiveFilesResponse]
 	listEvents           *connect.Client[v1.ListEventsRequest, v1.ListEventsResponse]
 	verifyEvents         *connect.Client[v1.VerifyEventsRequest, v1.VerifyEventsResponse]
 	acceptEvents         *connect.Client[v1.AcceptEventsRequest, v1.AcceptEventsResponse]
@@ -2140,6 +2153,15 @@ func (c *adminServiceClient) ListFileVersions(ctx context.Context, req *v1.ListF
 // RestoreFiles calls redoubt.admin.v1.AdminService.RestoreFiles.
 func (c *adminServiceClient) RestoreFiles(ctx context.Context, req *v1.RestoreFilesRequest) (*v1.RestoreFilesResponse, error) {
 	response, err := c.restoreFiles.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// KeepLiveFiles calls redoubt.admin.v1.AdminService.KeepLiveFiles.
+func (c *adminServiceClient) KeepLiveFiles(ctx context.Context, req *v1.KeepLiveFilesRequest) (*v1.KeepLiveFilesResponse, error) {
+	response, err := c.keepLiveFiles.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -3502,6 +3524,9 @@ type AdminServiceHandler interface {
 	// RestoreFiles copies a file or directory of a point into a new, private directory on the protected
 	// volume (source; a target forwards it).
 	RestoreFiles(context.Context, *v1.RestoreFilesRequest) (*v1.RestoreFilesResponse, error)
+	// KeepLiveFiles makes a group's present state a recovery point, before the caller replaces files on its
+	// volumes. The caller has flushed the file systems (source).
+	KeepLiveFiles(context.Context, *v1.KeepLiveFilesRequest) (*v1.KeepLiveFilesResponse, error)
 	// ListEvents returns a page of the site's event log (target).
 	ListEvents(context.Context, *v1.ListEventsRequest) (*v1.ListEventsResponse, error)
 	// VerifyEvents has every node check its copy of the event log (target).
@@ -3917,6 +3942,12 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceRestoreFilesProcedure,
 		svc.RestoreFiles,
 		connect.WithSchema(adminServiceMethods.ByName("RestoreFiles")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceKeepLiveFilesHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceKeepLiveFilesProcedure,
+		svc.KeepLiveFiles,
+		connect.WithSchema(adminServiceMethods.ByName("KeepLiveFiles")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceListEventsHandler := connect.NewUnaryHandlerSimple(
@@ -4891,6 +4922,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceListFileVersionsHandler.ServeHTTP(w, r)
 		case AdminServiceRestoreFilesProcedure:
 			adminServiceRestoreFilesHandler.ServeHTTP(w, r)
+		case AdminServiceKeepLiveFilesProcedure:
+			adminServiceKeepLiveFilesHandler.ServeHTTP(w, r)
 		case AdminServiceListEventsProcedure:
 			adminServiceListEventsHandler.ServeHTTP(w, r)
 		case AdminServiceVerifyEventsProcedure:
@@ -5252,6 +5285,10 @@ func (UnimplementedAdminServiceHandler) ListFileVersions(context.Context, *v1.Li
 
 func (UnimplementedAdminServiceHandler) RestoreFiles(context.Context, *v1.RestoreFilesRequest) (*v1.RestoreFilesResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.RestoreFiles is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) KeepLiveFiles(context.Context, *v1.KeepLiveFilesRequest) (*v1.KeepLiveFilesResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.KeepLiveFiles is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) ListEvents(context.Context, *v1.ListEventsRequest) (*v1.ListEventsResponse, error) {

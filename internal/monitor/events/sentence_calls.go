@@ -33,6 +33,7 @@ var phrases = map[string]string{
 	"StreamBranch":     "export[ branch {id} of] <group>",
 	"ListFiles":        "list files[ in {path}] of <group>",
 	"ReadFile":         "download a file of <group>[: {path}]",
+	"KeepLiveFiles":    "keep the files of <group> before a restore replaces them[: {path}]",
 	"RestoreFiles":     "restore files of <group> onto its host[: {path}]",
 	"ReadTree":         "download files of <group>[: {path}]",
 	"ListFileVersions": "list the versions of a file of <group>[: {path}]",

@@ -32,7 +32,8 @@ var table = map[string]Call{
 	"CloseSuspicion": {By: node, Op: "close a suspicion of", Loss: Assessed, Safeguard: Delayed, Command: "suspicion dismiss"},
 
 	"ListFileVersions": {By: groupHostOrNode, Op: "find the versions of a file of", Rights: hostsToo, Loss: DestroysNothing, Safeguard: Harmless, Command: "files versions"},
-	"RestoreFiles":     {By: groupHostOrNode, Op: "restore files of", Forward: forward(ToWritingHost, client.RestoreFiles), Quorum: QuorumUnused, Loss: Assessed, Safeguard: ActsOnHost, Command: "files restore"},
+	"RestoreFiles":     {By: groupHostOrNode, Op: "restore files of", Forward: forward(ToWritingHost, client.RestoreFiles), Quorum: QuorumUnused, Loss: DestroysNothing, Safeguard: ActsOnHost, Command: "files restore"},
+	"KeepLiveFiles":    {By: host, Op: "restore files of", Loss: Assessed, Safeguard: Harmless, Command: "files restore"},
 
 	"ListEvents":   {By: node, Op: "list events"},
 	"VerifyEvents": {By: node, Op: "verify the event log"},
