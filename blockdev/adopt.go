@@ -1,6 +1,7 @@
 package blockdev
 
 import (
+	"encoding/json"
 	"fmt"
 	"net"
 
@@ -71,6 +72,10 @@ func (s *Server) adopt(nc net.Conn, e Export, h handover.Conn) error {
 		return fmt.Errorf("the limit of %d NBD connections is reached: %w", s.admitted, redoubt.ErrState)
 	}
 	c := &conn{srv: s, raw: nc, nc: nc, lobby: &lobby{}, export: e, admitted: true, structured: h.Structured, allocation: h.Allocation, alwaysFUA: h.WriteThrough, taken: &h}
+	if json.Unmarshal(h.Claim, &c.claim) != nil { // An older daemon has handed it over.
+		c.claim = claim{Exempt: true}
+		c.claim.Client = c.identify()
+	}
 	if who := guestOf(nc, e.Name); s.guests.enter(who, e.Era, true) == nil {
 		c.who = who
 	}

@@ -6,12 +6,15 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 )
 
 // AttachOptions says which export becomes which kernel device.
@@ -42,6 +45,9 @@ type AttachOptions struct {
 	Reconnect bool
 	// Temporary makes the kernel delete the device when it is detached.
 	Temporary bool
+	// Share marks the device of an iSCSI share. It is the disk's writer even before it has written, and
+	// is refused if the disk has another.
+	Share bool
 	// Warn, if set, is told when a device is connected again of which the kernel does
 	// not know what it was attached to, and when the device will not outlast a long
 	// pause of the server, or will resume late. It is called before Attach returns.
@@ -110,6 +116,9 @@ func Attach(ctx context.Context, o AttachOptions) (dev string, err error) {
 		return "", &redoubt.Error{Op: "attach", Object: o.Export, Err: errors.New("the kernel did not report which NBD device it chose")}
 	}
 	o.setTimer(m.index, first.queued)
+	if first.flags&flagReadOnly != 0 && o.Warn != nil {
+		o.Warn(devicePath(m.index) + " is read-only, because the disk is read-only or has another writer; to write, detach the device and attach it again when that has changed")
+	}
 	return devicePath(m.index), nil
 }
 
@@ -136,6 +145,16 @@ func backend(description, export string) string {
 	return strings.TrimPrefix(description+"/"+name, "/")
 }
 
+// describeDevice lets the server recognise the connections that a device already has.
+func (o *AttachOptions) describeDevice() *deviceOption {
+	d := &deviceOption{share: o.Share}
+	if o.Reconnect {
+		pid, _ := strconv.ParseInt(sysfs.Device("/sys/block/"+filepath.Base(o.Device)).Attribute("pid"), 10, 32) // 0 if it is not attached
+		d.attachedBy = int32(pid)
+	}
+	return d
+}
+
 // connect negotiates one connection and returns its socket.
 func (o *AttachOptions) connect(ctx context.Context) (*os.File, agreed, error) {
 	dial := o.Dial
@@ -152,7 +171,7 @@ func (o *AttachOptions) connect(ctx context.Context) (*os.File, agreed, error) {
 	if t, ok := ctx.Deadline(); ok {
 		nc.SetDeadline(t)
 	}
-	got, err := negotiateQueue(nc, o.Export, true)
+	got, err := negotiateQueue(nc, o.Export, o.describeDevice())
 	if err == nil {
 		err = got.refuseCopy(o.Export)
 	}

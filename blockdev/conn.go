@@ -57,6 +57,12 @@ type conn struct {
 
 	copy *copyOffer // nil unless the client reads a copy
 
+	// See writers.go.
+	claim           claim // under srv.mu
+	writes          bool  // the reader loop's copy of claim.Writer, which may lag behind
+	advisedReadOnly bool  // in the handshake, because the disk has another writer
+	device          deviceOption
+
 	vol   *Volume
 	in    *chunk
 	r, w  int // in.b[r:w] is not parsed yet
@@ -174,6 +180,13 @@ func (c *conn) parse() error {
 // serve begins or finishes one request.
 func (c *conn) serve(req request) {
 	errno := c.judge(req)
+	if !c.writes && errno == 0 && req.isWrite() {
+		var decided bool
+		if errno, decided = c.claimDisk(); !decided {
+			c.r -= requestLen
+			return
+		}
+	}
 	fua := req.flags&cmdFlagFUA != 0 || c.alwaysFUA
 	switch {
 	case req.typ == cmdWrite:

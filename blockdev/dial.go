@@ -23,10 +23,11 @@ type agreed struct {
 // negotiate is the client's side of the handshake, up to transmission: the
 // kernel wants sockets on which it is over. Replies are simple, because the
 // kernel knows no others.
-func negotiate(nc net.Conn, export string) (agreed, error) { return negotiateQueue(nc, export, false) }
+func negotiate(nc net.Conn, export string) (agreed, error) { return negotiateQueue(nc, export, nil) }
 
-// negotiateQueue is negotiate. With queue, it also tries to make room for the replies to all requests.
-func negotiateQueue(nc net.Conn, export string, queue bool) (agreed, error) {
+// negotiateQueue is negotiate. For a device of the kernel, it also describes the device, and tries to
+// make room for the replies to all requests.
+func negotiateQueue(nc net.Conn, export string, device *deviceOption) (agreed, error) {
 	fail := func(err error) (agreed, error) {
 		return agreed{}, &redoubt.Error{Op: "negotiate NBD export", Object: export, Err: err}
 	}
@@ -40,11 +41,14 @@ func negotiateQueue(nc net.Conn, export string, queue bool) (agreed, error) {
 	}
 	b := binary.BigEndian.AppendUint32(nil, uint32(hello.HandshakeFlags&(protocol.NEGOTIATION_HANDSHAKE_FLAG_FIXED_NEWSTYLE|handshakeNoZeroes)))
 	var got agreed
-	if queue {
+	if device != nil {
 		if _, err := nc.Write(b); err != nil {
 			return fail(err)
 		}
 		queued, err := queueReplies(nc)
+		if _, local := nc.(*net.UnixConn); err == nil && local {
+			err = device.send(nc)
+		}
 		if err != nil {
 			return fail(err)
 		}

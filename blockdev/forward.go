@@ -203,6 +203,9 @@ func (f *forwarder) relayReplies() error {
 			return out.Flush()
 		}
 		binary.BigEndian.PutUint64(reply[replyCookie:], req.cookie)
+		if req.isWrite() {
+			f.noteWrite(reply)
+		}
 		if _, err := out.Write(reply); err != nil {
 			return err
 		}
@@ -214,6 +217,17 @@ func (f *forwarder) relayReplies() error {
 		if n > 2*largeChunk {
 			reply = nil
 		}
+	}
+}
+
+// noteWrite learns the client's claim from the reply to a write, which is always a simple one.
+func (f *forwarder) noteWrite(reply []byte) {
+	switch claim := &f.client.Claim; binary.BigEndian.Uint32(reply[4:]) {
+	case 0:
+		claim.Writer = true
+	case errNotWriter:
+		claim.Writer, claim.Refused = false, true
+		binary.BigEndian.PutUint32(reply[4:], errPerm)
 	}
 }
 

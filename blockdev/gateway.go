@@ -51,6 +51,8 @@ type Gateway struct {
 type GatewayOptions struct {
 	// Name identifies the disks, and is the same on all nodes.
 	Name string
+	// Node is this node. It appears in the names of its clients.
+	Node redoubt.NodeID
 	// Dial connects to another node, which passes the connection to ServeGatewayPeer.
 	Dial func(ctx context.Context, node redoubt.NodeID) (net.Conn, error)
 	// Guests is ServerOptions.Guests.
@@ -176,7 +178,7 @@ func (g *Gateway) serve(c *conn) {
 	}
 	g.front.joined(c)
 	s := &session{Conn: c.raw, ctx: c.ctx, alwaysFUA: c.alwaysFUA, terms: terms{
-		Export: c.export.Name, Era: c.export.Era, Structured: c.structured, Allocation: c.allocation, Gateway: g.id, Client: g.clients.Add(1)}}
+		Export: c.export.Name, Era: c.export.Era, Structured: c.structured, Allocation: c.allocation, Gateway: g.id, Client: g.clients.Add(1), Claim: c.claim}}
 	if c.isCopy() {
 		err = g.serveCopy(c.copy, s)
 	} else {
@@ -214,7 +216,7 @@ func (g *Gateway) refreshExports(ctx context.Context) (generation context.Contex
 		}
 		clear(g.front.exports)
 		for _, e := range a.Exports {
-			g.front.exports[e.Name] = Export{Name: e.Name, Description: e.Description, Era: e.Era, described: e.diskInfo}
+			g.front.exports[e.Name] = Export{Name: e.Name, Description: e.Description, Era: e.Era, described: e.diskInfo, writers: e.Writers}
 		}
 		generation = r.generation
 		return true

@@ -33,6 +33,7 @@ type movingDisk struct {
 	era     string
 	rig     *rig
 	options GroupOptions // of the next rig
+	shared  atomic.Bool
 	// wrap, if set, replaces the connections that gateways dial.
 	wrap atomic.Pointer[func(net.Conn) net.Conn]
 }
@@ -51,7 +52,7 @@ func newMovingDisk(t *testing.T) *movingDisk {
 	var wg sync.WaitGroup
 	for _, name := range nodeNames {
 		path := filepath.Join(dir, string(name))
-		g := NewGateway(GatewayOptions{Name: "g", Guests: path + ".clients", Dial: func(_ context.Context, to redoubt.NodeID) (net.Conn, error) {
+		g := NewGateway(GatewayOptions{Name: "g", Node: name, Guests: path + ".clients", Dial: func(_ context.Context, to redoubt.NodeID) (net.Conn, error) {
 			near, far, err := connectedSockets()
 			if err != nil {
 				return nil, err
@@ -117,7 +118,7 @@ func (d *movingDisk) closeServer() {
 func (d *movingDisk) open(at redoubt.NodeID, data []byte) {
 	d.rig = newRig(d, d.options, nil, movingSize)
 	d.check(d.rig.disks[0].WriteAt(data, 0))
-	d.route = Route{Epoch: d.route.Epoch + 1, Node: at, Server: NewServer(ServerOptions{})}
+	d.route = Route{Epoch: d.route.Epoch + 1, Node: at, Server: NewServer(ServerOptions{Shared: d.shared.Load})}
 	d.check(d.route.Server.Add(Export{Name: "d1", Volume: d.rig.g.Volumes()[0], Description: "disk", Era: d.era}))
 	d.resume()
 }
@@ -157,6 +158,7 @@ func (d *movingDisk) client(on redoubt.NodeID) *client {
 func TestQEMUFollowsMoves(t *testing.T) {
 	needTool(t, "qemu-utils", "qemu-io")
 	d := newMovingDisk(t)
+	d.shared.Store(true)
 	var running atomic.Int32
 	for i, name := range nodeNames {
 		args := []string{"-f", "raw", "nbd+unix:///d1?socket=" + d.nodes[name].sock}

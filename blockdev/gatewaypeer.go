@@ -50,11 +50,12 @@ type exportInfo struct {
 	Description string `json:"description"`
 	Era         string `json:"generation"`
 	diskInfo
+	Writers []identity `json:"writers,omitempty"` // see Server.exclusiveWriters
 }
 
 func (s *Server) describeExports() (out []exportInfo) {
 	for _, e := range s.Exports() {
-		out = append(out, exportInfo{e.Name, e.Description, e.Era, e.diskInfo()})
+		out = append(out, exportInfo{e.Name, e.Description, e.Era, e.diskInfo(), s.exclusiveWriters(e.Name)})
 	}
 	return out
 }
@@ -149,6 +150,7 @@ func (g *Gateway) answer(ctx context.Context, c *wire.Conn, from redoubt.NodeID,
 	case q.Op == opDescribe:
 		return c.SendJSON(frameReply, peerReply{Exports: r.Server.describeExports()})
 	case q.Op == opForward:
+		q.Claim.Client.Node = from
 		return g.serveForwarded(ctx, c, r, &session{Conn: c.Conn, terms: q.terms, ctx: ctx, node: from})
 	}
 	return fmt.Errorf("unknown request %.32q: %w", q.Op, redoubt.ErrVersion)

@@ -9,8 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 
@@ -28,6 +26,8 @@ import (
 type guests struct {
 	path string
 	log  *slog.Logger
+
+	upgraded bool // the file had clients of a version that allowed several writers
 
 	mu   sync.Mutex
 	seen map[guest]*visit
@@ -49,6 +49,8 @@ type visit struct {
 type guestFile struct {
 	Boot   string       `json:"boot"`
 	Guests []guestEntry `json:"guests"`
+
+	OneWriter bool `json:"one_writer"` // true since a disk has one writer
 }
 
 type guestEntry struct {
@@ -71,6 +73,7 @@ func openGuests(path string, log *slog.Logger) *guests {
 		log.Warn("cannot read the list of NBD clients that were connected before the restart", "file", path, "err", err)
 	}
 	if f.Boot == sysfs.BootID() {
+		g.upgraded = !f.OneWriter && len(f.Guests) > 0
 		for _, e := range f.Guests {
 			g.seen[e.guest] = &visit{Era: e.Era}
 		}
@@ -134,7 +137,7 @@ func (g *guests) leave(who guest, era string, goodbye bool) {
 
 // save forgets the dead, and writes down the others. The caller holds g.mu.
 func (g *guests) save() {
-	f := guestFile{Boot: sysfs.BootID()}
+	f := guestFile{Boot: sysfs.BootID(), OneWriter: true}
 	for who, v := range g.seen {
 		if v.open <= 0 && !who.alive() {
 			delete(g.seen, who)
@@ -168,15 +171,7 @@ func (who guest) alive() bool {
 
 // started returns when a process was started, which tells it from an earlier one
 // with its number; 0 if that is hidden from this one.
-func started(pid int32) uint64 {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	_, rest, ok := strings.Cut(string(b[max(0, bytes.LastIndexByte(b, ')')):]), " ")
-	if f := strings.Fields(rest); err == nil && ok && len(f) > 19 {
-		n, _ := strconv.ParseUint(f[19], 10, 64) // field 22 of proc(5)
-		return n
-	}
-	return 0
-}
+func started(pid int32) uint64 { return statOf(pid).started }
 
 // guestOf returns the process at the other end of a unix socket. Its number is 0 if
 // it is not known: behind TCP, or in a container that this process does not see.

@@ -181,6 +181,12 @@ func (c *conn) option(id uint32, data []byte, noZeroes bool) (out []byte, next s
 			return reply(id, repErrPolicy), more, nil
 		}
 		return nil, more, sendSocket(local, ack())
+	case optDevice:
+		var ok bool
+		if c.device, ok = parseDevice(data); !ok {
+			return invalid, more, nil
+		}
+		return ack(), more, nil
 	case optListMeta, optSetMeta:
 		return c.metaContext(id, data), more, nil
 	}
@@ -195,6 +201,9 @@ func (c *conn) choose(name string, transmission bool) error {
 	err := c.srv.choose(c, name)
 	if g := c.srv.gateway; err == nil && g != nil {
 		g.considerCopy(c, name)
+	}
+	if err == nil && transmission {
+		err = c.announceWriter()
 	}
 	if err == nil && transmission {
 		err = c.register()
@@ -259,7 +268,7 @@ func (c *conn) flags() uint16 {
 	if c.structured {
 		f |= flagDF
 	}
-	if d.ReadOnly {
+	if d.ReadOnly || c.advisedReadOnly {
 		f |= flagReadOnly
 	}
 	return f

@@ -21,6 +21,7 @@ type terms struct {
 	Allocation bool   `json:"allocation,omitempty"`
 	Gateway    string `json:"gateway,omitempty"`
 	Client     uint64 `json:"client,omitempty"`
+	Claim      claim  `json:"claim,omitzero"`
 }
 
 func (t terms) generationEnded() error {
@@ -102,7 +103,7 @@ func (s *session) replaces(old *session) bool {
 // session can continue elsewhere. accepted, if not nil, is called before the first request is read.
 func (s *Server) borrow(ctx context.Context, from *session, accepted func() error) error {
 	c := &conn{srv: s, raw: from.Conn, nc: from, session: from, copy: from.copy, joined: true, structured: from.Structured, allocation: from.Allocation,
-		alwaysFUA: from.alwaysFUA, log: s.log.With("peer", peerName(from)), done: make(chan struct{})}
+		alwaysFUA: from.alwaysFUA, claim: from.Claim, log: s.log.With("peer", peerName(from)), done: make(chan struct{})}
 	c.ctx, c.cancel = context.WithCancel(from.ctx)
 	defer c.cancel()
 	var recall context.CancelFunc
@@ -113,6 +114,7 @@ func (s *Server) borrow(ctx context.Context, from *session, accepted func() erro
 	}
 	defer func() {
 		s.mu.Lock()
+		from.Claim = c.claim
 		s.dismiss(c)
 		s.mu.Unlock()
 		close(c.done)

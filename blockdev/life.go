@@ -52,6 +52,7 @@ func (c *conn) serveRequests() error {
 	c.slow = semaphore.NewWeighted(int64(c.srv.o.SlowBytes))
 	defer c.startRemoteReads()()
 	c.peek = newPeek(c.raw)
+	c.resumeClaim()
 	if c.taken != nil {
 		c.resume()
 	}

@@ -50,4 +50,5 @@ func (s *Server) dismiss(c *conn) {
 		s.admitted--
 	}
 	delete(s.conns, c)
+	s.passClaim(c)
 }

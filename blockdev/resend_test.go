@@ -16,7 +16,7 @@ func TestQueuedRepliesLetAWriteFinish(t *testing.T) {
 	}
 	const size = 1 << 20
 	c := serve(t, ServerOptions{}, newRig(t, GroupOptions{}, nil, size)).dial(t)
-	got, err := negotiateQueue(c.nc, "d1", true)
+	got, err := negotiateQueue(c.nc, "d1", &deviceOption{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func TestOnlyRootGetsTheServersSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer nc.Close()
-	if got, err := negotiateQueue(nc, "d1", true); err != nil || got.queued {
+	if got, err := negotiateQueue(nc, "d1", &deviceOption{}); err != nil || got.queued {
 		t.Errorf("a client that is not root negotiated %+v, %v; want the export without the server's socket", got, err)
 	}
 }

@@ -2,6 +2,7 @@ package blockdev
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"syscall"
@@ -106,6 +107,7 @@ func (c *conn) handOver() error {
 	if err := c.vol.g.Err(); err != nil {
 		return fmt.Errorf("the NBD connection cannot be kept across the restart: %w", err)
 	}
+	claim := c.parkClaim()
 	if c.session != nil {
 		c.giveBack()
 		return nil
@@ -123,6 +125,9 @@ func (c *conn) handOver() error {
 		h.Write = &handover.PartWrite{Cookie: u.cookie, FUA: u.fua, Errno: u.errno, Off: u.off, Left: u.left}
 	}
 	var err error
+	if h.Claim, err = json.Marshal(claim); err != nil {
+		return err
+	}
 	if h.FD, err = handover.Dup(sock); err != nil { // a worker found the client gone, or it was given up
 		return err
 	}

@@ -29,7 +29,8 @@ type Export struct {
 	// nothing. Empty: there is only one.
 	Era string
 
-	described diskInfo // stands in for Volume in a Gateway
+	described diskInfo   // stands in for Volume in a Gateway
+	writers   []identity // in a Gateway: see Server.exclusiveWriters
 }
 
 // diskInfo is what a handshake tells a client about a disk.
@@ -79,6 +80,8 @@ type ServerOptions struct {
 	// Guests is the file in which the server remembers which programs know which era
 	// of an export. Default: it does not.
 	Guests string
+	// Shared reports whether several clients may write to a disk. Default: only one may.
+	Shared func() bool
 }
 
 func (o *ServerOptions) setDefaults() {
@@ -121,13 +124,21 @@ type Server struct {
 	between   chan struct{}  // not nil while an era has ended and the next one has not begun
 	accepting sync.WaitGroup // calls of Serve
 	wg        sync.WaitGroup // connections and the watch
+
+	lastWriter  map[string]identity // by export: the client that last became its only writer
+	parked      map[string]rival    // by export: see parkClaim
+	exemptUntil time.Time           // see ExemptReturningClients
 }
 
 // NewServer returns a server without exports.
 func NewServer(o ServerOptions) *Server {
 	o.setDefaults()
-	return &Server{o: o, log: o.Logger, stop: make(chan struct{}), reads: newBudget(o.ReadMemory), guests: openGuests(o.Guests, o.Logger), exports: make(map[string]Export),
-		listeners: make(map[net.Listener]bool), conns: make(map[*conn]bool)}
+	s := &Server{o: o, log: o.Logger, stop: make(chan struct{}), reads: newBudget(o.ReadMemory), guests: openGuests(o.Guests, o.Logger), exports: make(map[string]Export),
+		listeners: make(map[net.Listener]bool), conns: make(map[*conn]bool), lastWriter: make(map[string]identity), parked: make(map[string]rival)}
+	if s.guests != nil && s.guests.upgraded {
+		s.ExemptReturningClients()
+	}
+	return s
 }
 
 // Add makes an export known. redoubt.ErrExists if its name is taken.
@@ -159,6 +170,7 @@ func (s *Server) Remove(name string) error {
 		return &redoubt.Error{Op: "remove export", Object: name, Err: redoubt.ErrNotFound}
 	}
 	delete(s.exports, name)
+	delete(s.lastWriter, name)
 	var gone []*conn
 	for c := range s.conns {
 		if c.export.Name == name {

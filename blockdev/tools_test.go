@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
@@ -42,6 +43,7 @@ func mustTool(t *testing.T, pkg, name string, args ...string) string {
 
 // site is a served image file over a journal on the host's file system.
 type site struct {
+	shared atomic.Bool
 	*served
 	image, dir string
 }
@@ -51,7 +53,7 @@ func newSite(t *testing.T, size int64) *site {
 	st := &site{image: newImage(t, size), dir: t.TempDir()}
 	r := &rig{}
 	st.openGroup(t, r)
-	st.served = serve(t, ServerOptions{}, r)
+	st.served = serve(t, ServerOptions{Shared: st.shared.Load}, r)
 	return st
 }
 
@@ -176,6 +178,7 @@ func TestFioVerify(t *testing.T) {
 		t.Skip("this fio has no nbd engine")
 	}
 	st := newSite(t, 64<<20)
+	st.shared.Store(true)
 	var wg sync.WaitGroup
 	for i := range 2 { // two clients at once, each on its half
 		wg.Go(func() {

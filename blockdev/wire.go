@@ -42,6 +42,7 @@ const (
 	optSetMeta    = uint32(10)
 
 	optSendSocket = uint32(0x52440001) // Redoubt's own; see resend.go
+	optDevice     = uint32(0x52440002) // Redoubt's own; see identity.go
 
 	repMeta       = uint32(4)
 	repErrPolicy  = uint32(2 | 1<<31)
@@ -102,6 +103,13 @@ type request struct {
 	off    uint64
 	len    uint32
 	at     int64 // when it came, of the group's clock
+}
+
+// errNotWriter replaces EPERM between nodes if the disk has another writer. It is Linux's EBUSY.
+const errNotWriter = uint32(16)
+
+func (r request) isWrite() bool {
+	return r.typ == cmdWrite || r.typ == cmdWriteZeroes || r.typ == cmdTrim
 }
 
 // parseRequest reads a request header from the first requestLen bytes of b. It

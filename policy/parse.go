@@ -54,6 +54,7 @@ type text struct {
 	} `yaml:"capture"`
 	NBD struct {
 		Clients []string `yaml:"clients"`
+		Shared  *string  `yaml:"shared"`
 	} `yaml:"nbd"`
 	SafeAt      *string `yaml:"safe_at"`
 	RelayCopies *string `yaml:"relay_copies"`
@@ -92,7 +93,7 @@ func (t *text) forHost() map[string]*string {
 		"bookmark_every": t.BookmarkEvery, "verify.every": t.Verify.Every, "verify.rate": t.Verify.Rate,
 		"link.limit": t.Link.Limit, "link.first_copy": t.Link.FirstCopy, "nbd.clients": clients,
 		"link.coalesce_after": t.Link.CoalesceAfter, "safe_at": t.SafeAt, "relay_copies": t.RelayCopies, "relay_wait": t.RelayWait,
-		config.KeyCaptureMode: t.Capture.Mode, config.KeyCaptureInterval: t.Capture.Interval,
+		config.KeyCaptureMode: t.Capture.Mode, config.KeyCaptureInterval: t.Capture.Interval, config.KeyShared: t.NBD.Shared,
 	}
 }
 

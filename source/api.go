@@ -34,6 +34,12 @@ func (g *Group) Troubles() []ship.Trouble {
 // disks, or nothing.
 func (g *Group) Open() string { return g.exports.open() }
 
+// Shared reports whether the group's disks may have several writers.
+func (g *Group) Shared() bool { return g.exports.shared() }
+
+// WriterConflict describes a disk that several clients write to, or try to.
+func (g *Group) WriterConflict() blockdev.WriterConflict { return g.exports.server.WriterConflict() }
+
 // Users says who on this host uses a disk, and whether none of the group's hooks
 // prepares those users for a planned failover. A script is taken to know what it does.
 func (g *Group) Users(disk string) (u blockdev.Users, unfrozen bool) {

@@ -101,6 +101,7 @@ type GroupConfig struct {
 	Listen      string        // HOST:PORT for NBD over TCP beside the unix socket; loopback unless there are Clients; empty: none
 	Clients     []string      // names in certificates of pki.RoleClient that may use the disks over TCP; not empty: TLS is forced
 	ReadMemory  int64         // bytes of buffers for slow NBD reads; 0 is the default
+	Shared      bool          // several clients may write to a disk at once
 	ShipRate    int64         // bytes a second; 0 is unlimited
 	CompareRate int64         // bytes a second that comparisons read at most, or SpareRate; 0 is unlimited
 	VerifyEvery time.Duration // the period of background verification; 0: only when asked, or after a suspicion

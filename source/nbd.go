@@ -40,13 +40,32 @@ type port struct {
 // prepare makes the server, which no client reaches yet.
 func (x *exports) prepare() error {
 	guests := filepath.Join(x.host.RunDir, string(x.cfg.Name)+".clients")
-	x.server = blockdev.NewServer(blockdev.ServerOptions{Logger: x.log, ReadMemory: x.cfg.ReadMemory, Guests: guests})
+	x.server = blockdev.NewServer(blockdev.ServerOptions{Logger: x.log, ReadMemory: x.cfg.ReadMemory, Guests: guests, Shared: x.shared})
+	x.noteUpgrade()
 	for _, v := range x.disks.Volumes() {
 		if err := x.add(v); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (x *exports) shared() bool { return x.settings().Shared }
+
+// oneWriterKey is in the state of a journal that has been opened by a version with one writer per disk.
+const oneWriterKey = "one-writer"
+
+// noteUpgrade keeps the clients of an older version writing. Those with TLS have to reconnect after an upgrade.
+func (x *exports) noteUpgrade() {
+	if _, noted, err := x.journal.State(oneWriterKey); noted || err != nil || !x.servesDisks {
+		return
+	}
+	if x.journal.Head().LSN > 0 {
+		x.server.ExemptReturningClients()
+	}
+	if err := x.putState(oneWriterKey, true); err != nil {
+		x.log.Warn("cannot record the upgrade in the journal, so the disks will accept several writers again after the next start", "err", err)
+	}
 }
 
 // add serves a disk, unless the group's machine keeps its own disks.

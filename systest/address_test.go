@@ -56,7 +56,7 @@ func (b *bed) moveDisksTo(n *site.Node) {
 
 // Neither fio nor qemu-io reconnects. Both run on every node, and fio verifies what it has written.
 func TestClientsFollowProduction(t *testing.T) {
-	b := newBedOf(t, site.Options{SiteFlush: true})
+	b := newBedOf(t, site.Options{SiteFlush: true, Shared: true})
 	tool(b, "fio", "--version")
 	b.runOnFirstNode()
 	nodes := b.site.Targets
@@ -133,7 +133,7 @@ func TestForwardedClientOutlivesARestart(t *testing.T) {
 }
 
 func TestTakeoverDisconnectsClientsOnAllNodes(t *testing.T) {
-	b := newBedOf(t, site.Options{SiteFlush: true})
+	b := newBedOf(t, site.Options{SiteFlush: true, Shared: true})
 	b.runOnFirstNode()
 	frozen := b.site.Targets[0]
 	var old []*qemuIO

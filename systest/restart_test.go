@@ -40,6 +40,7 @@ func TestRestartUnderLoad(t *testing.T) {
 		t.Skip("fio is not installed: run scripts/deps.sh")
 	}
 	b, tcp := newSource(t, 48<<20)
+	b.reconfigure("nbd: {", "nbd: {shared: true, ")
 	b.must(b.site.Source.Start())
 	b.serving()
 	pid := b.site.Source.Pid()

@@ -22,7 +22,7 @@ const (
 // newSharedDisk returns a guest with the protected disk g/data, and LIO over a loop device on the same file system.
 func newSharedDisk(t *testing.T) (g *shareGuest, loop *adminv1.Share) {
 	g = newShareGuest(t, guest.Contents{})
-	g.at("host1", "truncate -s 64M /srv/images/data.img /srv/images/loop.img && redoubt protect /srv/images/data.img --group g")
+	g.at("host1", "truncate -s 64M /srv/images/data.img /srv/images/loop.img && redoubt protect /srv/images/data.img --group g --set nbd.shared=true")
 	g.await("host1", "protection", func(group *adminv1.Group) bool { return group.State == "Protected" })
 	loop = &adminv1.Share{Target: "iqn.2026-01.test:loop", Portal: hostPortal + ":3260"}
 	g.guest(fmt.Sprintf(". /iscsi.sh; iscsi_export %s /srv/images/loop.img %s %s %s", loop.Target, loop.Portal, firstInitiator, secondInitiator))

@@ -28,6 +28,7 @@ is shared, this command or the failover prints the PowerShell commands that conn
 Each run replaces the share's settings, but keeps its CHAP secret unless you give a new one. The
 first run generates a secret, which is shown only once. The CHAP user name is the initiator's name.
 It refuses a disk that has other clients, and settings that would cut off a logged-in initiator.
+A share admits several initiators only if its group has the setting nbd.shared.
 
 The target's name changes at each failover, failback, rollback, takeover and test, so initiators
 must then be connected again. It also changes when the node that serves the disk reboots. It stays
@@ -60,7 +61,7 @@ the same across moves, restarts of redoubtd, and reboots of the host.`,
 		}),
 	}
 	f := c.Flags()
-	f.StringArrayVar(&r.Initiators, "initiator", nil, "admit the initiator with this `IQN`; repeat it for several")
+	f.StringArrayVar(&r.Initiators, "initiator", nil, "admit the initiator with this `IQN`; repeat it for several, if the group has nbd.shared")
 	f.BoolVar(&r.Test, "test", false, "on a node: share the disk of test failovers, with separate initiators and a separate secret")
 	f.StringVar(&secretFile, "secret-file", "", "read the CHAP secret, of 12 to 16 characters, from this `FILE`, or from standard input if it is -")
 	f.BoolVar(&r.NoChap, "no-chap", false, "admit the initiators without a secret, so that anyone who knows one's name can log in")

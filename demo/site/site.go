@@ -44,6 +44,7 @@ type Options struct {
 	// Clients are names in client certificates that may use the disks over TCP,
 	// on a loopback port; empty: the unix socket only.
 	Clients []string
+	Shared  bool   // several clients may write to a disk
 	Hooks   string // folder of the group's freeze hooks
 	Checks  string // folder of the targets' check scripts
 	Scripts string // folder of the targets' scripts for plans and alerts
@@ -309,12 +310,7 @@ func (s *Site) config(n *Node) error {
 		fmt.Fprintf(&b, "source:\n  targets: [%s]\n  groups:\n    - name: %s\n", s.targetsOf(n), s.Group)
 		fmt.Fprintf(&b, "      redundancy: {data: %d, parity: %d}\n", s.Data, s.Parity)
 		s.journal(&b)
-		switch {
-		case s.Listen != "":
-			fmt.Fprintf(&b, "      nbd: {listen: %q}\n", s.Listen)
-		case len(s.Clients) > 0:
-			fmt.Fprintf(&b, "      nbd: {listen: \"%s:%d\", clients: [%s]}\n", s.Loopback, s.nbdPort, strings.Join(s.Clients, ", "))
-		}
+		s.nbd(&b)
 		b.WriteString("      disks:\n")
 		for _, d := range s.Disks {
 			fmt.Fprintf(&b, "        - {name: %s, path: %s}\n", d.Name, d.Path)
@@ -360,6 +356,23 @@ func (s *Site) journal(b *strings.Builder) {
 	}
 	if parts != nil {
 		fmt.Fprintf(b, "      journal: {%s}\n", strings.Join(parts, ", "))
+	}
+}
+
+// nbd writes the group's NBD settings, if it has any.
+func (s *Site) nbd(b *strings.Builder) {
+	var parts []string
+	switch {
+	case s.Listen != "":
+		parts = append(parts, fmt.Sprintf("listen: %q", s.Listen))
+	case len(s.Clients) > 0:
+		parts = append(parts, fmt.Sprintf("listen: \"%s:%d\", clients: [%s]", s.Loopback, s.nbdPort, strings.Join(s.Clients, ", ")))
+	}
+	if s.Shared {
+		parts = append(parts, "shared: true")
+	}
+	if parts != nil {
+		fmt.Fprintf(b, "      nbd: {%s}\n", strings.Join(parts, ", "))
 	}
 }
 

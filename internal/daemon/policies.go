@@ -1,13 +1,15 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
+	"strconv"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
-	"github.com/redoubt-dr/redoubt/internal/site/groupspec"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/policy/store"
 	"github.com/redoubt-dr/redoubt/target/check"
@@ -27,6 +29,14 @@ func (t *targetRole) siteFlush(g catalog.Group) bool {
 		return export.ServingOf(t.node.Catalog(), g).Standby != ""
 	}
 	return on
+}
+
+// shared reports whether the disks of a group may have several writers. As on the host, the host's
+// own setting overrides the policies.
+func (t *targetRole) shared(id redoubt.GroupID) bool {
+	g, _ := t.node.Catalog().Group(id)
+	shared, _ := strconv.ParseBool(cmp.Or(t.specs.Setting(g, config.KeyShared), t.policies.Value(&g, config.KeyShared)))
+	return shared
 }
 
 // keepPolicies has a master target give site policies out, and carry its part of them out.
@@ -57,6 +67,5 @@ func (t *targetRole) check(ctx context.Context, group redoubt.GroupID, c policy.
 
 // keepGroupSpecs has a master target keep the labels and settings of each host's groups.
 func (t *targetRole) keepGroupSpecs() {
-	t.specs = groupspec.NewSite(t.node, t.policies.GroupLabels)
 	t.specs.Serve(t.hosts)
 }

@@ -137,13 +137,14 @@ func openTarget(n *node) (t *targetRole, err error) {
 	}
 	t.undo.add(t.store.Close)
 	t.policies = t.newPolicies(n, policy)
+	t.specs = groupspec.NewSite(t.node, t.policies.GroupLabels)
 	t.dispatcher = t.newDispatcher(n)
 	runDir := filepath.Join(n.cfg.RunDir, "export")
-	t.shares = sharing.NewSite(n.sharingOptions(runDir), t.node, t.keys)
+	t.shares = sharing.NewSite(n.sharingOptions(runDir), t.node, t.keys, t.shared)
 	t.exports, err = export.Open(export.Options{
 		ID: id, Node: t.node, Store: t.store, Keys: t.keys, Machines: t.dispatcher, Boot: sysfs.BootID(),
 		Dir: filepath.Join(n.cfg.DataDir, "exports"), RunDir: runDir, WithdrawShares: t.shares.Withdraw,
-		Hydrate: hydratePolicy(c.Hydrate), HydrateRate: int64(c.HydrateRate), Memory: int64(c.ProductionMemory), SiteFlush: t.siteFlush, DeletionDelay: t.deletionDelay,
+		Hydrate: hydratePolicy(c.Hydrate), HydrateRate: int64(c.HydrateRate), Memory: int64(c.ProductionMemory), SiteFlush: t.siteFlush, Shared: t.shared, DeletionDelay: t.deletionDelay,
 		DialTarget: n.dialOwner, DialSource: n.dialHost(netmux.ProtoShip),
 		DialCompare: n.dialHost(netmux.ProtoCompare), Relayed: n.relayed, DialNBD: n.dial(netmux.ProtoNBD, pki.RoleTarget),
 		Listen: n.machine.ListenNBD, Now: n.machine.Now, Logger: n.log, CheckClients: n.viaService((*service.Service).CheckProductionClients),

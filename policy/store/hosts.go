@@ -183,6 +183,16 @@ func (s *Store) Heard(host string) bool {
 	return s.o.Cluster.Catalog().Document(reportTable.Kind, host).Version != 0
 }
 
+// Value returns what the policies say about a key of a group, or "".
+func (s *Store) Value(g *catalog.Group, key string) string {
+	d, err := s.read()
+	if err != nil { // health reports an unreadable document
+		return ""
+	}
+	value, _ := d.decide(g).Value(key)
+	return value
+}
+
 // GroupLabels returns the labels that a host last reported for one of its groups. Do not change them.
 func (s *Store) GroupLabels(host, group string) map[string]string {
 	d, err := s.read()

@@ -145,7 +145,7 @@ var scenarios = []*group{
 	{
 		name: "Production at the secondary site",
 		tier: system,
-		tests: map[string]string{"systest": `TestAbsentHostDoesNotStopProduction TestClientsFollowProduction TestFailedOverDiskGrows
+		tests: map[string]string{"systest": `TestAbsentHostDoesNotStopProduction TestClientsFollowProduction TestDiskHasOneWriter TestFailedOverDiskGrows
 			TestForwardedClientOutlivesARestart TestMassFailover TestMoveKeepsTheOnlyGoodCopy TestNodeOutlastsALackOfDescriptors
 			TestOldCopyGoesWhenTheNewNodeHasEverything TestOlderProductionIsLostToo TestProductionLeavesAHungLeader
 			TestProductionLeavesAnExhaustedNode TestProductionLostBeforeTheCommit TestProductionMissedAtAnotherNode

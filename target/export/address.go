@@ -164,7 +164,7 @@ func (ad *addresses) openSocket(g catalog.Group, route blockdev.Route) error {
 	flush := func(ctx context.Context, users []blockdev.Users) (func(), []string) {
 		return ad.flusher.Flush(ctx, users)
 	}
-	o := blockdev.GatewayOptions{Name: g.UUID, Dial: ad.dialNode, Flush: flush, Guests: filepath.Join(ad.o.RunDir, string(g.ID)+".clients"), Logger: ad.o.Logger.With("group", string(g.ID))}
+	o := blockdev.GatewayOptions{Name: g.UUID, Node: ad.o.ID, Dial: ad.dialNode, Flush: flush, Guests: filepath.Join(ad.o.RunDir, string(g.ID)+".clients"), Logger: ad.o.Logger.With("group", string(g.ID))}
 	a := &address{Gateway: blockdev.NewGateway(o, route), listener: l, uuid: g.UUID, epoch: g.Epoch}
 	ad.sockets[g.ID] = a
 	go accept(l, a.Serve, o.Logger)

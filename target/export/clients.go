@@ -41,7 +41,10 @@ func (in *Instance) serve(ad *addresses, log *slog.Logger) error {
 
 // newServer creates the NBD server of the disks, without a listener.
 func (in *Instance) newServer(nd *node, log *slog.Logger) error {
-	in.server = blockdev.NewServer(blockdev.ServerOptions{Logger: log})
+	shared := func() bool { // The disks of a recovery check are its script's own, and are discarded.
+		return in.Check != "" || nd.o.Shared != nil && nd.o.Shared(in.Group)
+	}
+	in.server = blockdev.NewServer(blockdev.ServerOptions{Logger: log, Shared: shared})
 	for _, v := range in.disks.Volumes() {
 		desc := fmt.Sprintf("%s of %s at %s", in.Kind, in.Group, nd.openedAt(in))
 		if err := in.server.Add(blockdev.Export{Name: v.Disk().Name, Volume: v, Description: desc, Era: in.era(v.Disk().ID)}); err != nil {

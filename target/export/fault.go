@@ -31,9 +31,9 @@ func (fl *faults) Fault(g catalog.Group) peers.Fault {
 	hint, lost, err := fl.ownFault(g)
 	var f peers.Fault
 	if p, closed := fl.registry.production(g.ID); closed == nil && p.Epoch == g.Epoch {
-		f.Waiting = fl.Waiting(p.Instance)
+		f.Waiting, f.Writers = fl.Waiting(p.Instance), p.server.WriterConflict()
 	}
-	if err == nil && f.Waiting.Requests == 0 {
+	if err == nil && f == (peers.Fault{}) {
 		return f
 	}
 	if f.Epoch = g.Epoch; err == nil {

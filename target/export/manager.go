@@ -71,6 +71,8 @@ type Options struct {
 
 	// SiteFlush reports whether the policy asks that a group's flushes survive the loss of its node. It may be nil.
 	SiteFlush func(catalog.Group) bool
+	// Shared reports whether the disks of a group may have several writers. It may be nil.
+	Shared func(redoubt.GroupID) bool
 	// DeletionDelay returns the time by which the site delays deletions. It may be nil.
 	DeletionDelay func() time.Duration
 	// Boot changes when the node reboots. It may be empty.

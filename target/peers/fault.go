@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/blockdev"
 )
 
 // Fault is what is wrong with a group's production, as the node says that has it.
@@ -14,8 +15,9 @@ type Fault struct {
 	Lost  bool          `json:"lost,omitempty"` // the node will not serve it
 	Full  bool          `json:"full,omitempty"` // its writes wait for free space
 
-	// Waiting can be set while Text is empty.
-	Waiting Waiting `json:"waiting,omitzero"`
+	// Waiting and Writers can be set while Text is empty.
+	Waiting Waiting                 `json:"waiting,omitzero"`
+	Writers blockdev.WriterConflict `json:"writers,omitzero"`
 }
 
 // Waiting describes the requests of clients that wait for unreachable data.

@@ -29,9 +29,11 @@ import (
 //	28 bytes |  u64   |  u32  | u64 | u64  |
 //	         +--------+-------+-----+------+
 //	string   length u16, bytes
+//
+// Since version 2, each conn ends with its claim, as a string.
 const (
 	magic   = "RDHAND"
-	version = 1
+	version = 2
 	headLen = 16
 
 	flagStructured = 1 << 0
@@ -68,7 +70,7 @@ func (s *State) encode() ([]byte, error) {
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(s.Conns)))
 	for i := range s.Conns {
 		c := &s.Conns[i]
-		if len(c.Left) > MaxLeft || max(len(c.Group), len(c.storedExport()), len(c.Disk)) > maxString {
+		if len(c.Left) > MaxLeft || max(len(c.Group), len(c.storedExport()), len(c.Disk), len(c.Claim)) > maxString {
 			return nil, tooBig("connection to " + c.Export)
 		}
 		b = c.append(b)
@@ -120,7 +122,8 @@ func (c *Conn) append(b []byte) []byte {
 		b = binary.LittleEndian.AppendUint64(b, w.Off)
 		b = binary.LittleEndian.AppendUint64(b, w.Left)
 	}
-	return append(binary.LittleEndian.AppendUint32(b, uint32(len(c.Left))), c.Left...)
+	b = append(binary.LittleEndian.AppendUint32(b, uint32(len(c.Left))), c.Left...)
+	return appendString(b, string(c.Claim))
 }
 
 // decode is the inverse of encode; the State keeps parts of b. All descriptors
@@ -137,13 +140,13 @@ func decode(b []byte) (*State, error) {
 	body := b[headLen:]
 	switch {
 	case v > version:
-		return fail(fmt.Errorf("the state saved for the restart has format version %d, but this program supports only version %d: %w", v, version, redoubt.ErrVersion), "NBD clients must reconnect; only the newer redoubtd version that saved this state can keep their connections open")
-	case v != version || uint64(n) != uint64(len(body)) || len(b) > maxState:
+		return fail(fmt.Errorf("the state saved for the restart has format version %d, but this program supports only versions up to %d: %w", v, version, redoubt.ErrVersion), "NBD clients must reconnect; only the newer redoubtd version that saved this state can keep their connections open")
+	case v == 0 || uint64(n) != uint64(len(body)) || len(b) > maxState:
 		return fail(fmt.Errorf("the state saved for the restart has a wrong version or length (version %d, %d of %d bytes): %w", v, len(body), n, redoubt.ErrCorrupt), "")
 	case redoubt.Checksum(body) != sum:
 		return fail(fmt.Errorf("the state saved for the restart has a wrong checksum: %w", redoubt.ErrCorrupt), "")
 	}
-	s, err := decodeBody(&reader{b: body})
+	s, err := decodeBody(&reader{b: body, version: v})
 	if err != nil {
 		return fail(fmt.Errorf("%w: %w", redoubt.ErrCorrupt, err), "")
 	}
@@ -174,8 +177,9 @@ func decodeBody(r *reader) (*State, error) {
 
 // reader cuts values off b; bad once there were too few bytes, or too many.
 type reader struct {
-	b   []byte
-	bad bool
+	b       []byte
+	bad     bool
+	version uint16
 }
 
 func (r *reader) take(n int) []byte {
@@ -228,6 +232,9 @@ func (r *reader) conn() Conn {
 	}
 	if n > 0 && !r.bad {
 		c.Left = r.take(int(n))
+	}
+	if r.version >= 2 {
+		c.Claim = append(c.Claim, r.str()...)
 	}
 	return c
 }

@@ -35,6 +35,9 @@ type Conn struct {
 	Left []byte
 	// WriteThrough means that every write is treated as if it had FUA.
 	WriteThrough bool
+	// Claim says who the client is and whether it may write, as package blockdev encodes it. It is
+	// empty in version 1 of the format.
+	Claim []byte
 }
 
 // PartWrite is a WRITE of which a part is done.

@@ -24,7 +24,7 @@ func From(c *config.Source) (out []source.GroupConfig) {
 		}
 		gc.CompareRate, gc.VerifyEvery = cmp.Or(int64(g.Verify.Rate), source.SpareRate), time.Duration(g.Verify.Every)
 		gc.CaptureEvery, gc.CaptureHold, gc.Server = g.Capture.Every(), g.Capture.Hold.Std(), g.Capture.Server
-		gc.Link = linkOf(g.Link)
+		gc.Link, gc.Shared = linkOf(g.Link), g.NBD.Shared
 		gc.Relay = source.RelayConfig{Safe: g.SafeAt == "relay", Copies: g.RelayCopies, Wait: g.RelayWait.Std()}
 		for _, d := range g.Disks {
 			gc.Disks = append(gc.Disks, source.DiskConfig{Name: d.Name, Path: d.Path, Raw: d.Format == "raw", CapturedSize: uint64(d.CapturedSize)})

@@ -162,7 +162,7 @@ func (s *assessor) groupHealth(g *adminv1.Group, relays []*adminv1.Relay, more [
 			b.WriterRemoved, b.NoQuorum = s.target.wasRemoved(b.WriterDown), s.target.Node.Quorum().Lost
 		}
 		more = slices.Concat(more, s.target.detectionReasons(id), s.waitingForHost(g), s.leftovers(id), s.noNewPoints(id), s.healing(id), s.unfit(id), s.lostRunner(id), missingStandby(g), s.weakStandby(id),
-			fromTroubles(s.target.Store.Clocks(id)), fromTroubles(s.target.Store.Share(id)), s.unreachable(id), s.target.Guests.GroupHealth(id), s.target.Shares.Health(id))
+			fromTroubles(s.target.Store.Clocks(id)), fromTroubles(s.target.Store.Share(id)), s.unreachable(id), s.target.Guests.GroupHealth(id), s.target.Shares.Health(id), s.secondProductionWriter(id))
 	} else if sg := protectedHere(s.source, id); sg != nil {
 		if g.GetReadOnly() && onlyLeaseExpired(sg.Status()) {
 			first = append(first, health.LeaseExpired.New(leaseExpired))
@@ -173,7 +173,7 @@ func (s *assessor) groupHealth(g *adminv1.Group, relays []*adminv1.Relay, more [
 		if dir, full := sg.JournalCannotGrow(); full {
 			first = append(first, health.JournalNoRoom.New(dir))
 		}
-		more = slices.Concat(more, s.node.Shares.Health(sg))
+		more = slices.Concat(more, s.node.Shares.Health(sg), secondWriter(sg.WriterConflict()))
 		r := sg.Role()
 		b.Open, b.Replaced = sg.Open(), r.Replaced && r.Mode == source.ModeWriter
 		b.Replica = r.Mode == source.ModeReplica

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 	"github.com/redoubt-dr/redoubt/internal/restore/receipt"
@@ -118,6 +119,22 @@ func (s *assessor) waitingRequests(id redoubt.GroupID) (reasons []health.Reason)
 		}
 	}
 	return reasons
+}
+
+func (s *assessor) secondProductionWriter(id redoubt.GroupID) []health.Reason {
+	g, _ := s.target.Node.Catalog().Group(id)
+	return secondWriter(s.target.Exports.Fault(g).Writers)
+}
+
+// secondWriter reports a disk that several clients write to, or try to.
+func secondWriter(c blockdev.WriterConflict) []health.Reason {
+	switch {
+	case c.Disk == "":
+		return nil
+	case c.Refused:
+		return []health.Reason{health.WriterRefused.New(c.Clients, c.Disk)}
+	}
+	return []health.Reason{health.SecondWriter.New(c.Disk, c.Clients)}
 }
 
 // weakStandby warns of a standby that lacks writes, and of a node that slows the flushes down.

@@ -108,7 +108,7 @@ func hideDevices(ctx context.Context) (err error) {
 func connect(c *attachment.Connection, o order, timeout time.Duration, options blockdev.AttachOptions) error {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	options.Socket, options.Export = o.share.Socket, o.share.Export
+	options.Socket, options.Export, options.Share = o.share.Socket, o.share.Export, true
 	if o.share.WriteThrough {
 		options.Export += blockdev.WriteThrough
 	}

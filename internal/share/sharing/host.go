@@ -9,6 +9,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -155,6 +156,9 @@ func (h *Host) Share(ctx context.Context, g *source.Group, r *adminv1.ShareDiskR
 		return nil, err
 	}
 	old, present := list.find(d.ID, false), ""
+	if err := next.checkInitiators(old, x.Group, g.Shared()); err != nil {
+		return nil, err
+	}
 	if old != nil {
 		present = string(old.Secret)
 	}
@@ -222,12 +226,24 @@ func (h *Host) Health(g *source.Group) (out []health.Reason) {
 	}
 	for _, s := range list {
 		x := g.Served()
-		out = append(out, failure(h.status(g, s))...)
+		out = append(out, problems(h.status(g, s), g.Shared())...)
 		if h.missingAtSite(x.UUID, s) {
 			out = append(out, health.ShareNotAtSite.For(x.Group, s.Name))
 		}
 	}
 	return out
+}
+
+// problems reports a share that has failed, or that has several initiators although its group is not shared.
+func problems(st Status, shared bool) []health.Reason {
+	if len(st.GetSessions()) > 1 && !shared {
+		var names []string
+		for _, s := range st.Sessions {
+			names = append(names, describeSession(s.Initiator, s.Address))
+		}
+		return append(failure(st), health.SecondWriter.New(st.GetDisk(), strings.Join(names, " and ")))
+	}
+	return failure(st)
 }
 
 func failure(st Status) []health.Reason {

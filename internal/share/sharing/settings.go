@@ -103,11 +103,20 @@ func (s *settings) sameAs(old *settings) bool {
 	return old != nil && slices.Equal(s.Initiators, old.Initiators) && s.WriteThrough == old.WriteThrough && maps.Equal(s.Portals, old.Portals)
 }
 
-// warnings names what the settings risk, and what they take away from the old ones, which may be nil.
-func (s *settings) warnings(old *settings) (out []string) {
-	if len(s.Initiators) > 1 {
-		out = append(out, "connect only one of these initiators at a time: two servers that mount the disk corrupt its file system")
+// checkInitiators refuses a second initiator unless the group's disks may have several writers. All
+// initiators reach the disk through one NBD device, so the NBD server cannot tell them apart. Those
+// of the old settings, which may be nil, stay admitted.
+func (s *settings) checkInitiators(old *settings, group redoubt.GroupID, shared bool) error {
+	isNew := func(name string) bool { return old == nil || !slices.Contains(old.Initiators, name) }
+	if shared || len(s.Initiators) == 1 || !slices.ContainsFunc(s.Initiators, isNew) {
+		return nil
 	}
+	return &redoubt.Error{Op: opShare, Object: s.Name, Err: fmt.Errorf("two initiators that mount the disk would corrupt its file system: %w", redoubt.ErrState),
+		Hint: "name one initiator, and repeat the command to change it. If the initiators coordinate their writes, as a cluster does, first run `redoubt group set " + string(group) + " nbd.shared=true` on the host"}
+}
+
+// warnings names what the settings take away from the old ones, which may be nil.
+func (s *settings) warnings(old *settings) (out []string) {
 	if old == nil {
 		return out
 	}

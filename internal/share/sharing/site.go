@@ -40,6 +40,7 @@ type Site struct {
 	*reconciler
 	node    *cluster.Node
 	keys    Keys
+	shared  func(redoubt.GroupID) bool
 	exports atomic.Pointer[export.Manager]
 
 	started  time.Time
@@ -47,8 +48,9 @@ type Site struct {
 }
 
 // NewSite returns a Site that does nothing until it is given the node's exports with Attach.
-func NewSite(o Options, node *cluster.Node, keys Keys) *Site {
-	s := &Site{reconciler: newReconciler(o), node: node, keys: keys, started: time.Now()}
+// shared reports whether the disks of a group may have several writers.
+func NewSite(o Options, node *cluster.Node, keys Keys, shared func(redoubt.GroupID) bool) *Site {
+	s := &Site{reconciler: newReconciler(o), node: node, keys: keys, shared: shared, started: time.Now()}
 	s.wanted, s.synced = s.list, s.publish
 	return s
 }
@@ -126,6 +128,9 @@ func (s *Site) Share(ctx context.Context, g catalog.Group, r *adminv1.ShareDiskR
 		return nil, err
 	}
 	old := s.settings(g, next.Test).find(d.ID, next.Test)
+	if err := next.checkInitiators(old, g.ID, s.shared(g.ID)); err != nil {
+		return nil, err
+	}
 	present, err := s.secret(g, old)
 	if err != nil {
 		return nil, err
@@ -233,7 +238,7 @@ func (s *Site) Health(id redoubt.GroupID) (out []health.Reason) {
 		}
 	}
 	for _, st := range shares {
-		out = append(out, failure(st)...)
+		out = append(out, problems(st, s.shared(id))...)
 	}
 	return out
 }

@@ -101,11 +101,12 @@ type Redundancy struct {
 	Parity int `yaml:"parity"` // Number of parity shards, 1 to 8. The data stays readable if this many nodes fail.
 }
 
-// NBD is the group's NBD service beside its unix socket.
+// NBD says how the group's disks are served.
 type NBD struct {
 	Listen     string   `yaml:"listen"`      // HOST:PORT at which the disks are also served over TCP. Each group needs its own port.
 	Clients    []string `yaml:"clients"`     // Names of the certificates that may use the disks over TCP. They must have the role `client`.
 	ReadMemory Size     `yaml:"read_memory"` // Memory for large or slow reads of all the group's clients, 1MiB to 1TiB. When it runs out, reads are split into small parts.
+	Shared     bool     `yaml:"shared"`      // Let several clients or iSCSI initiators write to a disk at once, also after a failover. Only for clients that coordinate their writes, such as a cluster file system.
 }
 
 // Verify says how often and how fast a group's disks are compared with the

@@ -12,6 +12,9 @@ import (
 	"github.com/redoubt-dr/redoubt"
 )
 
+// KeyShared is the setting that lets a disk have several writers.
+const KeyShared = "nbd.shared"
+
 // GroupKeys returns the dotted keys of a group's settings, such as journal.max: all
 // that a group has but its name, disks and labels.
 func GroupKeys() (keys []string) {

@@ -141,6 +141,12 @@ func (s *Site) Find(ctx context.Context, host, group string) (*Waiting, error) {
 	return s.waiting(g, r), nil
 }
 
+// Setting returns the value that a group's host has last reported for a key. It is empty if the host does not set it.
+func (s *Site) Setting(g catalog.Group, key string) string {
+	r, _ := s.read(g.Source) // health reports an unreadable document
+	return r.Specs[string(g.ID)].Settings[key]
+}
+
 // Missing returns g if it waits for its host, according to the host's last report. Otherwise it returns nil.
 func (s *Site) Missing(g catalog.Group) *Waiting {
 	r, err := s.read(g.Source)

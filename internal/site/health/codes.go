@@ -270,6 +270,12 @@ var (
 	OpenDisks = define("open-disks", Warning, "docs/guides/attach.md",
 		"every user of this host can read and write the disks through the NBD address {address}",
 		"use the unix socket, or list the certificates that may connect in nbd.clients")
+	SecondWriter = define("second-writer", Warning, "docs/guides/attach.md",
+		"disk {disk} has several writers, which may corrupt it: {clients}",
+		"stop all but one of them. If they coordinate their writes, as a cluster file system does, set nbd.shared=true with `redoubt group set` on the host, or in a policy")
+	WriterRefused = SecondWriter.variant(Warning,
+		"the writes of {clients} to disk {disk} are refused, because another client was already writing to it",
+		"stop or unmount that client; it can write if it connects again after the other writer has stopped")
 	SecondHost = define("second-host", Critical, troubleshooting,
 		"{description}", "")
 	GroupWaiting = define("group-waiting", Warning, "docs/emergency/replace-host.md",

@@ -81,6 +81,7 @@ export const sections: Record<string, Settings> = {
     "capture.mode": { label: "Capture of new VMs", options: { continuous: "Continuous", snapshot: "Snapshots" } },
     "capture.interval": { label: "Take a snapshot every", unit: "s" },
     "nbd.clients": { label: "NBD clients allowed over TCP", kind: "words", help: "The names in their certificates." },
+    "nbd.shared": { label: "Writers of a disk", options: { false: "One", true: "Several, as in a cluster" } },
   },
 };
 
