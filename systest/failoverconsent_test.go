@@ -3,10 +3,13 @@ package systest
 import (
 	"errors"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
+	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
 
@@ -82,4 +85,31 @@ func TestFailoversNeedAcceptance(t *testing.T) {
 	connect(a.Socket, a.Export)
 	host.Kill()
 	run(t1, "failover unplanned g", 0, "promoted")
+}
+
+// The only node crashes right after it has begun a planned failover, and a client connects before it is back.
+func TestJobSparesALateClient(t *testing.T) {
+	b := oneNodeBed(t)
+	b.ctx = t.Context()
+	t1 := b.site.Targets[0]
+	b.settled()
+	env := t1.Env
+	t1.Kill()
+	t1.Env = append(slices.Clone(env), crashpoint.Env+"="+crashpoint.Step("planned-failover", "begin", "after"))
+	b.must(t1.Start())
+	b.until(func() bool {
+		return b.site.Call(b.ctx, t1, nil, "failover", "planned", groupName) != nil && !t1.Alive()
+	})
+	b.killed(t1)
+
+	late := b.qemuIO(b.disk(b.site.Source, "a"))
+	t1.Env = env
+	b.must(t1.Start())
+	jobs := &adminv1.ListJobsResponse{}
+	b.until(func() bool {
+		return b.site.Call(b.ctx, t1, jobs, "job", "list", groupName) == nil && len(jobs.Jobs) == 1 && jobs.Jobs[0].Ended != nil
+	})
+	if j := jobs.Jobs[0]; !strings.Contains(j.Error, "qemu-io") || !late.writes() {
+		t.Errorf("the job has not spared the client: %v", j)
+	}
 }

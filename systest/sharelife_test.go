@@ -295,7 +295,7 @@ func (d *windowsDrill) moveUnderLoad(v volume, machine string, step int) string 
 	// The writer pauses between its writes, so these cover the moment of the fence.
 	d.guest(fmt.Sprintf("dmesg -c; rm -f /tmp/cut; (while [ -b %[1]s ] && dd if=/dev/zero of=%[1]s bs=512 seek=101 count=1 oflag=direct conv=notrunc; "+
 		"do sleep 0.02; done; touch /tmp/cut) >/dev/null 2>&1 </dev/null &", v.device))
-	out := d.at(move.machine, move.line)
+	out := d.at(move.machine, move.line+" --yes")
 	d.stopWriter()
 	if !regexp.MustCompile("could not be flushed completely: .*iSCSI initiator " + windowsName + v.server).MatchString(out) {
 		d.Errorf("%s did not warn that it had logged %s out", move.line, v.server)

@@ -65,7 +65,7 @@ func TestMovesFlushMountedFileSystems(t *testing.T) {
 	if !strings.Contains(asked, "is mounted at "+b.dir+"/fs") || !strings.Contains(asked, "Type yes") {
 		t.Errorf("on a terminal:\n%s", asked)
 	}
-	b.sh(`echo letter >fs/letter; exits 0 'is mounted at' node failover planned g
+	b.sh(`echo letter >fs/letter; exits 0 'is mounted at' node failover planned g --yes
 		lacks 'could not be flushed' said; exits 0 'lost: *0 writes, 0 B$' node failover receipt g; detach
 		attach t2; grep letter fs/letter; node failover commit g; echo reply >fs/reply`)
 
@@ -82,10 +82,10 @@ func TestMovesFlushMountedFileSystems(t *testing.T) {
 	// Nothing can flush the cache of QEMU's own tools.
 	b.sh(`hold() { sleep 100 | qemu-io -f raw "$(uri $1)" >/dev/null 2>&1 & await "at $1 export list g --json | grep -q qemu-io"; }
 		exec 3>&1 2>&3; trap 'pkill -P $$ || true' EXIT
-		hold s1 2>/dev/null; exits 0 'could not be flushed.*qemu-io' node failover planned g; pkill -P $$
+		hold s1 2>/dev/null; exits 0 'could not be flushed.*qemu-io' node failover planned g --yes; pkill -P $$
 		exits 0 'not flushed: *qemu-io' node failover receipt g; grep 'lost: .*caches' said
 		await "host failover receipt g | grep 'not flushed: *qemu-io'"
-		hold t1 2>/dev/null; exits 0 'could not be flushed.*qemu-io' node failback g --all-steps
+		hold t1 2>/dev/null; exits 0 'could not be flushed.*qemu-io' node failback g --all-steps --yes
 		exits 0 'not flushed: *qemu-io.*; qemu-io' node failover receipt g`)
 }
 

@@ -320,7 +320,7 @@ func TestServerAgentPlannedFailover(t *testing.T) {
 func TestServerAgentPowersOffAfterAFailover(t *testing.T) {
 	withAgentBed(t, func(b *agentBed) {
 		b.net.Cut("srv", "t1")
-		b.run("t1", "failover unplanned srv --no-machine")
+		b.run("t1", "failover unplanned srv --no-machine --yes")
 		b.net.Heal()
 		for range 2 {
 			if time.Sleep(30 * time.Second); !b.Off() {
@@ -341,11 +341,11 @@ func TestServerHintsAfterAFailover(t *testing.T) {
 			}
 		}
 		b.reboot(func() {
-			b.run("t1", "failover unplanned srv --no-machine")
+			b.run("t1", "failover unplanned srv --no-machine --yes")
 			expect("failover cancel srv", true, "power the server on")
 		})
 		b.checkLatest()
-		b.run("t1", "failover unplanned srv --no-machine")
+		b.run("t1", "failover unplanned srv --no-machine --yes")
 		expect("failover commit srv", true, "--role rescue --name srv")
 		b.expectStatus("t1", "--role rescue --name srv")
 		expect("reverse srv --wait", false, "no rescue system responds")
@@ -356,7 +356,7 @@ func TestServerHintsAfterAFailover(t *testing.T) {
 func TestServerAgentFollowsAFailbackToAnotherDisk(t *testing.T) {
 	withAgentBed(t, func(b *agentBed) {
 		b.reboot(func() {
-			b.run("t1", "failover unplanned srv --no-machine")
+			b.run("t1", "failover unplanned srv --no-machine --yes")
 			d := b.Attach("sdb")
 			d.Name, b.devices["sda"] = "sda", d.Device
 			b.must(server.Description{Group: "srv", Hardware: server.Hardware{ID: b.HardwareID}, Disks: []server.Disk{d}, Restored: true}.Send(b.Context(), b.callAsServer()))

@@ -57,7 +57,10 @@ func TestServerAgentSkipsABadSector(t *testing.T) {
 		b.protect(d)
 		checkPoint()
 		b.expectStatus("t1", "sector 803 of disk sdb")
-		if out, ok := b.try("t1", "failover planned srv --no-machine"); !ok || !strings.Contains(strings.Join(strings.Fields(out), " "), warning) {
+		if out, ok := b.try("t1", "failover planned srv --no-machine"); ok || !strings.Contains(out, "cannot read") {
+			b.Error("a planned failover has not asked about the bad blocks")
+		}
+		if out, ok := b.try("t1", "failover planned srv --no-machine --yes"); !ok || !strings.Contains(strings.Join(strings.Fields(out), " "), warning) {
 			b.Error("the planned failover has failed, or does not warn of the sector")
 		}
 	})

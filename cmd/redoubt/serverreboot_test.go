@@ -130,7 +130,7 @@ func TestServerContinuesAfterAFailback(t *testing.T) {
 	withAgentBed(t, func(b *agentBed) {
 		for _, proven := range []bool{false, true} {
 			state := b.shutDown()
-			b.run("t1", "failover unplanned srv --no-machine")
+			b.run("t1", "failover unplanned srv --no-machine --yes")
 			disks, _ := b.DisksWithoutReading(nil)
 			d := server.Description{Group: "srv", Hardware: server.Hardware{ID: b.HardwareID}, Disks: disks, Restored: true}
 			if proven {

@@ -84,8 +84,8 @@ func TestUpgradeFifthReleaseKeepsVCenter(t *testing.T) {
 		b.start("t1")
 		time.Sleep(15 * time.Second)
 		b.succeeds("vcenter status", "web /DC0/vm/Prod/web yes", "is not the VM that was recorded")
-		b.succeeds("failover unplanned db --no-machine", "was not powered off")
-		b.succeeds("failover unplanned web --no-machine", "/DC0/vm/Prod/web was powered off")
+		b.succeeds("failover unplanned db --no-machine --yes", "was not powered off")
+		b.succeeds("failover unplanned web --no-machine --yes", "/DC0/vm/Prod/web was powered off")
 	})
 	(&vcenterBed{agentBed: &agentBed{T: t}, sim: sim}).expectRunning("restored")
 }

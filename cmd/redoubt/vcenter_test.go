@@ -203,7 +203,7 @@ func TestVCenterMatches(t *testing.T) {
 
 		b.protectGuest("impostor", web)
 		b.succeeds("vcenter status", "srv /DC0/vm/Prod/web yes", "impostor: VM /DC0/vm/Prod/web also matches the server of group srv")
-		b.succeeds("failover unplanned impostor --no-machine", "was not powered off")
+		b.succeeds("failover unplanned impostor --no-machine --yes", "was not powered off")
 		b.expectRunning("web")
 
 		b.sim.DeleteVM(original)
@@ -214,7 +214,7 @@ func TestVCenterMatches(t *testing.T) {
 		b.connect()
 		b.succeeds("--json vcenter status", original.InstanceUUID, `"hardware_recorded": true`, "is not the VM that was recorded")
 		b.succeeds("vcenter list", "restored running ambiguous")
-		b.succeeds("failover unplanned srv --no-machine", "was not powered off")
+		b.succeeds("failover unplanned srv --no-machine --yes", "was not powered off")
 		b.expectRunning("restored")
 
 		b.succeeds("failover cancel impostor")
@@ -226,7 +226,7 @@ func TestVCenterMatches(t *testing.T) {
 
 func TestUnplannedFailoverPowersOffTheOldVM(t *testing.T) {
 	withVCenterBed(t, func(b *vcenterBed) {
-		const failover = "failover unplanned srv --no-machine"
+		const failover = "failover unplanned srv --no-machine --yes"
 		vm := b.sim.AddVM(guestSpec("web", 1))
 		b.sim.AddVM(guestSpec("other", 2))
 		stop := b.protectGuest("srv", guestSpec("web", 1))
@@ -297,7 +297,7 @@ func TestSecondFailoverSparesTheRescueSystem(t *testing.T) {
 		vm := b.sim.AddVM(guestSpec("web", 1))
 		b.protectGuest("srv", guestSpec("web", 1))()
 		b.connect()
-		b.succeeds("failover unplanned srv --no-machine --node t2", "was powered off")
+		b.succeeds("failover unplanned srv --no-machine --node t2 --yes", "was powered off")
 		time.Sleep(time.Second) // t2 delivers its event in the background, and t1 waits only for its own.
 		b.succeeds("events --kind vcenter", "uid ")
 		b.succeeds("failover commit srv")
@@ -305,7 +305,7 @@ func TestSecondFailoverSparesTheRescueSystem(t *testing.T) {
 		b.stopNode["t2"]()
 		time.Sleep(time.Minute)
 		b.succeeds("failover unplanned srv --no-machine --dry-run", "!old VM")
-		b.succeeds("failover unplanned srv --no-machine", "!old VM")
+		b.succeeds("failover unplanned srv --no-machine --yes", "!old VM")
 		b.expectRunning("web")
 	})
 }
@@ -321,7 +321,7 @@ func TestPlanPowersOffOldVMs(t *testing.T) {
 		b.succeeds("plan put " + b.file("plan.yaml", text))
 		runAndCancel := func(texts ...string) time.Duration {
 			b.Helper()
-			took := timed(func() { b.succeeds("plan run all --kind unplanned", texts...) })
+			took := timed(func() { b.succeeds("plan run all --kind unplanned --yes", texts...) })
 			time.Sleep(2 * time.Minute)
 			for _, name := range names {
 				b.succeeds("failover cancel " + name)

@@ -130,7 +130,7 @@ var scenarios = []*group{
 		name: "Test, planned and unplanned failovers",
 		tier: system,
 		tests: map[string]string{"systest": `TestChecksBeforeFailoverAndFailback TestCleanupReachesOtherNodes TestExportSurvivesKill TestFailoverDuringCatchUp
-			TestFailoversNeedAcceptance TestHydrationSurvivesKill TestJobsSurviveKills TestLowLimitAndFence TestLowLimitAndPlannedFailover
+			TestFailoversNeedAcceptance TestHydrationSurvivesKill TestJobSparesALateClient TestJobsSurviveKills TestLowLimitAndFence TestLowLimitAndPlannedFailover
 			TestMovesFlushMountedFileSystems TestNamesOfTestFailoversAreUsedOnce TestOrdersWithoutAQuorum
 			TestPlannedFailoverCalledOff TestReopenedTestFailoverIsPinned TestRollbackOutlivesItsCaller TestUnplannedFailoverOfASourceThatAnswers
 			TestUnplannedFailovers`},

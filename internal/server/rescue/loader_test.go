@@ -36,7 +36,7 @@ func TestFailbackChecksTheLoader(t *testing.T) {
 	s.reverse(y)
 	refuses := func(text string) {
 		t.Helper()
-		_, err := s.node.Failback(t.Context(), &adminv1.FailbackRequest{Group: group})
+		_, err := s.node.Failback(accepting(t), &adminv1.FailbackRequest{Group: group})
 		if err == nil || !strings.Contains(err.Error(), text) || !strings.Contains(redoubt.Hint(err), "in the running copy") || s.group().Writer == "source/"+group {
 			t.Fatalf("got %v, want a refusal with %q", err, text)
 		}
@@ -49,14 +49,14 @@ func TestFailbackChecksTheLoader(t *testing.T) {
 	refuses("the boot loader is missing")
 
 	check(production.WriteAt(diskWithGRUB(t, "5"), 0))
-	r := must(s.node.Failback(t.Context(), &adminv1.FailbackRequest{Group: group}))
+	r := must(s.node.Failback(accepting(t), &adminv1.FailbackRequest{Group: group}))
 	y.expect("Restarting from the server's disks")
 	if !strings.Contains(strings.Join(r.Warnings, "\n"), "power it off, and run the copy again with redoubt failover unplanned srv1") {
 		t.Errorf("warnings: %q", r.Warnings)
 	}
 
 	// The server does not start, so the operator follows that advice.
-	again := must(s.node.UnplannedFailover(t.Context(), &adminv1.UnplannedFailoverRequest{Group: group, NoMachine: true}))
+	again := must(s.node.UnplannedFailover(accepting(t), &adminv1.UnplannedFailoverRequest{Group: group, NoMachine: true}))
 	if !strings.Contains(strings.Join(again.Warnings, "\n"), "make sure that it is off") {
 		t.Errorf("warnings: %q", again.Warnings)
 	}
@@ -105,7 +105,7 @@ func TestVMFailbackUnderSecureBoot(t *testing.T) {
 	check(command.Start())
 	v.until("the image to boot", func() bool { return v.options.Load() != nil })
 	v.awaitStep("confirm")
-	v.run(true, "has not reported since its failback", "failover unplanned srv1 --no-machine")
+	v.run(true, "has not reported since its failback", "failover unplanned srv1 --no-machine --yes")
 	v.awaitStep("finished")
 	if err := command.Wait(); command.ProcessState.ExitCode() <= 0 {
 		t.Error("the failback must fail without the server:", err)

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/daemon"
 	"github.com/redoubt-dr/redoubt/internal/disk/nbdclient"
@@ -120,9 +121,14 @@ func (s *site) boot(c *computer, o rescue.Options) *system {
 	return y
 }
 
+// accepting returns the context of an operator who means to cut off clients and to overwrite lost writes.
+func accepting(t interface{ Context() context.Context }) context.Context {
+	return admin.Accepting(t.Context(), admin.AcceptAll)
+}
+
 // failOver returns the production disk sda.
 func (s *site) failOver() *nbdclient.Client {
-	r := must(s.node.UnplannedFailover(s.Context(), &adminv1.UnplannedFailoverRequest{Group: group, NoMachine: true}))
+	r := must(s.node.UnplannedFailover(accepting(s), &adminv1.UnplannedFailoverRequest{Group: group, NoMachine: true}))
 	return s.dial(r.Export.Disks[0])
 }
 
@@ -138,7 +144,7 @@ func (s *site) commit() {
 
 func (s *site) reverse(y *system) {
 	y.expect("Ready.")
-	must(s.node.ReverseReplicate(s.Context(), &adminv1.ReverseReplicateRequest{Group: group}))
+	must(s.node.ReverseReplicate(accepting(s), &adminv1.ReverseReplicateRequest{Group: group}))
 	y.expect("Waiting for the failback")
 	s.until("the proof", func() bool { return s.group().GetReverse().GetInSync() })
 }
@@ -167,7 +173,7 @@ func TestDisksAreReadOnce(t *testing.T) {
 			y := s.boot(c, rescue.Options{Token: s.token("rescue"), Yes: true})
 			s.reverse(y)
 			write(9 * mib)
-			must(s.node.Failback(t.Context(), &adminv1.FailbackRequest{Group: group}))
+			must(s.node.Failback(accepting(t), &adminv1.FailbackRequest{Group: group}))
 			y.expect("Restarting from the server's disks")
 			if !bytes.Equal(c.read("sda"), want) || s.descriptionAfterRescue().Proven.IsZero() {
 				t.Error("the disk differs from production, or has no proof")
@@ -190,7 +196,7 @@ func TestUnprovenFailback(t *testing.T) {
 	s.commit()
 	y := s.boot(c, rescue.Options{Token: s.token("rescue"), Yes: true})
 	s.reverse(y)
-	must(s.node.Failback(t.Context(), &adminv1.FailbackRequest{Group: group, Unproven: true}))
+	must(s.node.Failback(accepting(t), &adminv1.FailbackRequest{Group: group, Unproven: true}))
 	y.expect("Restarting from the server's disks")
 	if at := s.descriptionAfterRescue().Proven; !at.IsZero() {
 		t.Errorf("the disks count as proven at %v", at)
@@ -244,7 +250,7 @@ func TestOldHardware(t *testing.T) {
 	s.until("the lost write", func() bool { return !s.disks.loseWrite.Load() })
 	clear(want[12*mib : 13*mib])
 	check(production.Zero(redoubt.Extent{Off: 12 * mib, Len: mib}, true))
-	r := must(s.node.Failback(t.Context(), &adminv1.FailbackRequest{Group: group}))
+	r := must(s.node.Failback(accepting(t), &adminv1.FailbackRequest{Group: group}))
 	y.expect("Restarting from the server's disks")
 	if !bytes.Equal(old.read("sda"), want) {
 		t.Error("the disk differs from production")
@@ -291,7 +297,7 @@ func TestNewHardware(t *testing.T) {
 	check(production.WriteAt(first[:4096], 0))
 	y = s.boot(c, rescue.Options{Token: s.token("rescue"), Yes: true})
 	s.reverse(y)
-	must(s.node.Failback(t.Context(), &adminv1.FailbackRequest{Group: group, NoMachine: true}))
+	must(s.node.Failback(accepting(t), &adminv1.FailbackRequest{Group: group, NoMachine: true}))
 	y.expect("Turning the computer off")
 	for device, want := range map[string][]byte{"sda": foreign, "sdb": second, "sdc": append(first, make([]byte, mib)...)} {
 		if !bytes.Equal(c.read(device), want) {

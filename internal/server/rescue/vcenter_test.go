@@ -14,11 +14,15 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vcenter"
 )
 
-const allSteps = "failback srv1 --all-steps"
+const (
+	allStepsAsking = "failback srv1 --all-steps"
+	allSteps       = allStepsAsking + " --yes"
+)
 
 func TestVMFailbackRefusesAndCleansUp(t *testing.T) {
 	v := newVMware(t, 1)
 	v.run(true, "any writes that an unplanned failover lost", allSteps+" --dry-run")
+	v.run(false, "the only copy of the writes", allStepsAsking)
 	v.run(false, "add --all-steps", "failback srv1 --dry-run")
 	v.run(false, "192.0.2.9/24", allSteps+" --rescue-address 192.0.2.9")
 	for cause, faults := range map[string]vcentertest.Faults{
@@ -72,7 +76,7 @@ func TestVMFailbackSurvivesKills(t *testing.T) {
 	v.run(false, "no host can run the VM", allSteps+" --create-vm --dry-run")
 	v.sim.SetFaults(vcentertest.Faults{})
 	v.run(true, "default storage policy", allSteps+" --create-vm --dry-run")
-	if out, err := v.onTerminal(allSteps, "no").Output(); err == nil || !strings.Contains(string(out), "create VM /DC0/vm/srv1 again only if") || len(v.sim.VMs()) != 1 {
+	if out, err := v.onTerminal(allStepsAsking, "no").Output(); err == nil || !strings.Contains(string(out), "create VM /DC0/vm/srv1 again only if") || len(v.sim.VMs()) != 1 {
 		t.Fatalf("the command must ask before it creates the VM: %v\n%s", err, out)
 	}
 	n := v.nodes[0]
@@ -81,7 +85,7 @@ func TestVMFailbackSurvivesKills(t *testing.T) {
 		if i > 0 {
 			v.startNode(n)
 		} else {
-			command := v.onTerminal(allSteps, "yes")
+			command := v.onTerminal(allStepsAsking, "yes")
 			check(command.Start())
 			defer func() { _, _ = command.Process.Kill(), command.Wait() }()
 		}
@@ -149,7 +153,7 @@ func TestVMFailbackLeavesAManualRescueAlone(t *testing.T) {
 	v := newVMware(t, 1)
 	y := v.boot(v.newComputer("other", make([]byte, mib), make([]byte, mib)), rescue.Options{Token: v.token("rescue"), Yes: true})
 	y.expect("has no committed failover")
-	if r := must(v.node.StartVMFailback(t.Context(), &adminv1.StartVMFailbackRequest{Group: group})); r.Failback != nil {
+	if r := must(v.node.StartVMFailback(accepting(t), &adminv1.StartVMFailbackRequest{Group: group})); r.Failback != nil {
 		t.Fatal("a job was started")
 	}
 	v.commit()
