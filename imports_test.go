@@ -127,7 +127,7 @@ var importTable = []importRule{
 	{"internal/archive", with(libraries, "target/cache")},
 	{"internal/archive/recovery", with(libraries, "admin/v1", "timeline", "journal", "blockdev", "internal/archive", "internal/restore/imagefile", "internal/vm")},
 	{"internal/restore/diskrescue", with(libraries, "internal/safeguard/keyring", "admin", "timeline", "cluster", "target", "target/rescue", "internal/restore/imagefile")},
-	{"console", with(libraries, "internal/site/calls", "internal/restore/filetree", "admin", "internal/site/config")},
+	{"console", with(libraries, "internal/site/calls", "internal/restore/filerestore", "internal/restore/filetree", "admin", "internal/site/config")},
 	{"crashtest", []string{".", "internal/base/vfs", "journal", "blockdev"}},
 	{"internal/site/config", with(libraries, "timeline")},
 	{"plan", with(libraries, "internal/site/config", "internal/base/hook", "cluster")},

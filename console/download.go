@@ -1,6 +1,7 @@
 package console
 
 import (
+	"context"
 	"fmt"
 	"mime"
 	"net/http"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
+	"github.com/redoubt-dr/redoubt/internal/restore/filerestore"
 	"github.com/redoubt-dr/redoubt/internal/restore/filetree"
 )
 
@@ -32,14 +35,18 @@ func downloads(c *admin.Client) http.Handler {
 		a.end(r, err)
 	})
 	mux.HandleFunc("/download/file", func(w http.ResponseWriter, r *http.Request) {
-		file := r.FormValue("path")
-		a := &attachment{w: w, name: func(*adminv1.Position) string { return strings.ToValidUTF8(path.Base(file), "_") }}
-		a.end(r, c.CopyFile(r.Context(), &adminv1.ReadFileRequest{Group: r.FormValue("group"), Point: r.FormValue("at"), Path: []byte(file)}, 0, a))
+		a := &attachment{w: w}
+		file := filerestore.Source{Client: c, Group: r.FormValue("group"), Point: r.FormValue("at"), Path: r.FormValue("path")}
+		if r.Form.Has("alone") {
+			a.end(r, sendFile(r.Context(), a, file))
+		} else {
+			a.end(r, sendWithLogs(r.Context(), a, file))
+		}
 	})
 	mux.HandleFunc("/download/archive", func(w http.ResponseWriter, r *http.Request) {
 		dir := path.Clean("/" + r.FormValue("path"))
 		a := &attachment{w: w}
-		sink := filetree.NewTar(archiveBody{a, strings.ToValidUTF8(path.Base(dir), "_") + ".tar"}, path.Base(dir))
+		sink := filetree.NewTar(archiveBody{a, downloadName(dir) + ".tar"}, path.Base(dir))
 		a.end(r, c.CopyTree(r.Context(), &adminv1.ReadTreeRequest{Group: r.FormValue("group"), Point: r.FormValue("at"), Path: []byte(dir), Extents: true}, 0, sink))
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -51,6 +58,38 @@ func downloads(c *admin.Client) http.Handler {
 		mux.ServeHTTP(w, r)
 	})
 }
+
+func sendFile(ctx context.Context, to *attachment, file filerestore.Source) error {
+	to.name = func(*adminv1.Position) string { return downloadName(file.Path) }
+	return file.Client.CopyFile(ctx, &adminv1.ReadFileRequest{Group: file.Group, Point: file.Point, Path: []byte(file.Path)}, 0, to)
+}
+
+// sendWithLogs sends a file. If it is an SQLite database with a -wal or -journal file, it sends an
+// archive of both, because the database alone would lack transactions or be damaged.
+func sendWithLogs(ctx context.Context, to *attachment, file filerestore.Source) error {
+	listed, err := file.Client.ListFiles(ctx, &adminv1.ListFilesRequest{Group: file.Group, Point: file.Point, Path: []byte(file.Path)})
+	if err != nil {
+		return admin.FromConnect(file.Client.Target(), adminv1connect.AdminServiceListFilesProcedure, err)
+	}
+	file.Point = listed.GetPoint() // The newest point may change between the reads.
+	var suffixes []string
+	if !listed.GetDirectory() && len(listed.GetEntries()) == 1 {
+		if suffixes, err = file.Companions(ctx, listed.Entries[0].GetSize()); err != nil {
+			return err
+		}
+	}
+	if len(suffixes) == 0 {
+		return sendFile(ctx, to, file)
+	}
+	dir, name := path.Split(path.Clean("/" + file.Path))
+	request := &adminv1.ReadTreeRequest{Group: file.Group, Point: file.Point, Path: []byte(path.Clean(dir)), Extents: true, Paths: [][]byte{[]byte(name)}}
+	for _, suffix := range suffixes {
+		request.Paths = append(request.Paths, []byte(name+suffix))
+	}
+	return file.Client.CopyTree(ctx, request, 0, filetree.NewTar(archiveBody{to, downloadName(name) + ".tar"}, path.Base(dir)))
+}
+
+func downloadName(file string) string { return strings.ToValidUTF8(path.Base(file), "_") }
 
 // attachment is an admin.PointSink that answers a request, with zeros for the holes.
 type attachment struct {

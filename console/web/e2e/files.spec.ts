@@ -62,6 +62,30 @@ test("walk to a file and download it, whatever its name", async ({ page, site })
   await expect(page.getByRole("alert")).toContainText('"nothing": not found');
 });
 
+test("an SQLite database is downloaded with its log", async ({ page, site }) => {
+  const disk = String.raw`mkdir -p sqlite/db; cd sqlite/db; seq 9000 >other; head -c 4096 other | tee orders.db >closed.db
+    printf '\x37\x7f\x06\x82 the newest order' >orders.db-wal; PATH=$PATH:/sbin mke2fs -q -t ext4 -d .. ../../sqlite.img 8M`;
+  execFileSync("bash", ["-ec", disk], { cwd: site.dir });
+  const small = ["--set", "journal.max=64MiB", "--set", "journal.segment=4MiB"];
+  await site.run("s1", "group", "create", "sqlite", `data=${site.dir}/sqlite.img`, ...small);
+  await site.write("sqlite", 0);
+  await page.goto("/#/groups/sqlite/files?path=data/db");
+  async function download(name: string) {
+    const [file] = await Promise.all([
+      page.waitForEvent("download"),
+      page.getByRole("link", { name, exact: true }).click(),
+    ]);
+    return file;
+  }
+  expect((await download("closed.db")).suggestedFilename()).toBe("closed.db");
+  const both = await download("orders.db");
+  expect(both.suggestedFilename()).toBe("orders.db.tar");
+  const archive = await both.path();
+  expect(`${execFileSync("tar", ["-tf", archive])}`).toBe("db/\ndb/orders.db\ndb/orders.db-wal\n");
+  for (const name of ["db/orders.db", "db/orders.db-wal"])
+    expect(execFileSync("tar", ["-xOf", archive, name])).toEqual(readFileSync(`${site.dir}/sqlite/${name}`));
+});
+
 const markup = [
   `<script>document.title = "interpreted"</script>`,
   `<img src="/interpreted" onerror="document.title = 'interpreted'">`,

@@ -16,6 +16,7 @@ export interface Text {
 
 export const invalidByte = 0xdc00;
 
+/** An SQLite database comes in an archive with its log, unless `&alone` is added. */
 export const downloadAddress = (group: string, at: string, path: string) =>
   `/download/file?${new URLSearchParams({ group, at })}&path=${path}`;
 

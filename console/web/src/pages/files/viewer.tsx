@@ -17,7 +17,7 @@ interface Props {
 export function Viewer({ group, path, point, from }: Props) {
   const view = useLoad(
     async ({ signal }) => {
-      const read = (at: string) => readFile(downloadAddress(group, at, path), signal);
+      const read = (at: string) => readFile(`${downloadAddress(group, at, path)}&alone`, signal);
       const content = await read(point);
       if (!from) return showText(content);
       return showChanges(content && (await read(from)), content);
