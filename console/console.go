@@ -38,9 +38,10 @@ type Options struct {
 	Audit  func(Access)     // is told of sign-ins and sign-outs, and must not block; may be nil
 	Logger *slog.Logger
 
-	// Demo holds the routes of the guided demo, by their pattern for http.ServeMux. They require a
-	// session. Only "redoubt demo --console" sets it; the daemon does not contain their code.
-	Demo map[string]http.Handler
+	// Demo returns the routes of the guided demo, by their pattern for http.ServeMux. They require a
+	// session, and can pass a call on to rpc. Only "redoubt demo --console" sets it; the daemon does
+	// not contain their code.
+	Demo func(rpc http.Handler) map[string]http.Handler
 }
 
 // Server is one console. Its methods may be called concurrently.
@@ -82,9 +83,12 @@ func New(o Options) (*Server, error) {
 	}
 	mux.Handle("GET /download/", s.signedIn(downloads(o.Admin)))
 	mux.Handle("POST "+adminv1connect.AdminServiceCreateTokenProcedure, s.signedIn(hostTokens(o.Admin)))
-	mux.Handle("POST /"+adminv1connect.AdminServiceName+"/", s.signedIn(noCredentials(o.Admin.Proxy())))
-	for pattern, handler := range o.Demo {
-		mux.Handle(pattern, s.signedIn(handler))
+	rpc := noCredentials(o.Admin.Proxy())
+	mux.Handle("POST /"+adminv1connect.AdminServiceName+"/", s.signedIn(rpc))
+	if o.Demo != nil {
+		for pattern, handler := range o.Demo(rpc) {
+			mux.Handle(pattern, s.signedIn(handler))
+		}
 	}
 
 	s.http = &http.Server{Handler: s.sameOrigin(mux), ReadTimeout: 30 * time.Second, MaxHeaderBytes: 64 << 10,

@@ -55,8 +55,8 @@ type taskState struct {
 	Identical int    `json:"identical"` // how many of the files equal their originals
 }
 
-// Routes returns the value of console.Options.Demo. No request names a process, or a path outside the sample disks.
-func (g *Guided) Routes() map[string]http.Handler {
+// Routes is the value of console.Options.Demo. No request names a process, or a path outside the sample disks.
+func (g *Guided) Routes(rpc http.Handler) map[string]http.Handler {
 	const listMachines = adminv1connect.AdminServiceListMachinesProcedure
 	const restoreFiles = adminv1connect.AdminServiceRestoreFilesProcedure
 	routes := map[string]http.Handler{
@@ -71,8 +71,19 @@ func (g *Guided) Routes() map[string]http.Handler {
 		routes["GET /demo/"+t.group] = g.handle(func(ctx context.Context) (any, error) { return g.inspect(ctx, t), nil })
 		routes["POST /demo/"+t.group+"/start"] = g.handle(func(ctx context.Context) (any, error) { return nil, g.begin(ctx, t) })
 	}
+	for _, method := range seeClients {
+		routes["POST /"+adminv1connect.AdminServiceName+"/"+method] = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			g.mu.Lock()
+			defer g.mu.Unlock()
+			rpc.ServeHTTP(w, r)
+		})
+	}
 	return routes
 }
+
+// seeClients lists the calls that look for the clients of a disk. They take turns with the tasks,
+// which connect to the disks to read them, so that the user is not asked to cut off the demo itself.
+var seeClients = []string{"PreviewCall", "CheckFailover", "PlannedFailover", "UnplannedFailover", "ChangeRecoveryPoint", "CancelFailover", "Failback", "Rollback"}
 
 // handle runs one request at a time, and finishes it even if the browser has gone.
 func (g *Guided) handle(f func(ctx context.Context) (any, error)) http.Handler {

@@ -33,7 +33,7 @@ type localConsole struct {
 	*app
 	port       uint16
 	noBrowser  bool
-	demoRoutes map[string]http.Handler
+	demoRoutes func(rpc http.Handler) map[string]http.Handler
 }
 
 func consoleCommand(a *app) *cobra.Command {

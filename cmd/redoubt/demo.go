@@ -69,7 +69,7 @@ func (l *localConsole) demo(ctx context.Context, o demo.Options) error {
 	}
 	defer s.Close()
 	l.server, l.identity = s.Guest()
-	l.socket, l.demoRoutes = "", s.Routes()
+	l.socket, l.demoRoutes = "", s.Routes
 	fmt.Fprintf(l.err, "You can also run commands on this site: redoubt --socket %s status\n", s.Targets[0].AdminSocket())
 	return l.run(ctx)
 }
