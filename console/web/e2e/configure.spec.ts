@@ -32,7 +32,7 @@ test("a policy is written, shortened after a warning, and deleted; a host is lab
   await page.getByRole("link", { name: "tin", exact: true }).click();
   await button(page, "Edit").click();
   await part(page, "Interval 1").getByLabel("for", { exact: true }).fill("2");
-  await expect(card(page, "Definition")).toContainText("shortens the retention of 1 group: archive");
+  await expect(card(page, "Definition")).toContainText("the retention of group archive would be shortened");
   await presentable(page);
   await button(page, "Save and shorten retention").click();
   const put = await equivalent(page, "--shorten");
@@ -79,7 +79,7 @@ test("a group is bookmarked, checked and verified, and its retention is changed"
   await button(page, "Change retention").click();
   await keepOnlyOneSecond(page);
   await button(page, "Preview").click();
-  await expect(page.getByRole("dialog")).toContainText("will be deleted permanently");
+  await expect(page.getByRole("dialog")).toContainText(/Cannot be undone:.*which deletes \d+ recovery point/);
   await presentable(page);
   await page.getByLabel("Keep every write for", { exact: true }).fill("2h"); // this discards the preview
   for (const [i, step, days] of [
@@ -96,7 +96,7 @@ test("a group is bookmarked, checked and verified, and its retention is changed"
   await presentable(page);
   await button(part(page, "Interval 3"), "Remove").click(); // and so does this
   await button(page, "Preview").click();
-  await expect(page.getByRole("dialog")).toContainText("No recovery point is deleted now");
+  await expect(page.getByRole("dialog")).toContainText("which deletes no recovery point yet");
   await confirm(page, "Change retention", "sales");
   expect((await site.json("t1", "retention", "show", "sales")).policy).toBe("every=2h,1h=30d,1d=90d,bookmarks=60d");
   await expect(card(page, "Retention")).toContainText(

@@ -64,13 +64,11 @@ test("an unplanned failover loses what the page has said", async ({ page, site }
   await site.write("ledger", 10);
   const head = Number((await status(site, "s1", "ledger")).head.lsn);
   await page.goto(`/#/groups/ledger/failover?at=1:${head - 7}`);
-  await expect(card(page, "Start a failover")).toContainText("s1 is still online");
+  await expect(card(page, "Start a failover")).toContainText(/s1.* is still running/);
 
   await site.kill("s1");
   await button(page, "Start unplanned failover").click();
-  await expect(page.getByRole("dialog")).toContainText(
-    /lose7 replicated writes after this point.*s1 may still be running/,
-  );
+  await expect(page.getByRole("dialog")).toContainText(/7 later writes.*may still be running, isolate it/);
   await presentable(page);
   await confirm(page, "Start unplanned failover", "ledger");
   await expect(card(page, "Loss receipt")).toContainText("At least 7 writes lost");

@@ -1,5 +1,3 @@
-import { once } from "node:events";
-import { connect, type Socket } from "node:net";
 import { expect, test } from "./bed";
 import { act, button, card, confirm, equivalent, presentable } from "./operator";
 
@@ -14,17 +12,6 @@ stages:
       - name: ask
         confirm: Läuft <b>alles</b>?
 `;
-
-/** Opens a disk as an NBD client does, with the option NBD_OPT_EXPORT_NAME. */
-async function attach(socket: string, disk: string): Promise<Socket> {
-  const client = connect(socket).on("error", () => {}); // the failover disconnects it
-  await once(client, "data");
-  const header = Buffer.from("\0\0\0\x03IHAVEOPT\0\0\0\x01\0\0\0\0");
-  header.writeUInt32BE(disk.length, 16);
-  client.write(Buffer.concat([header, Buffer.from(disk)]));
-  await once(client, "data");
-  return client;
-}
 
 test("a plan is written, run, confirmed from a phone and printed", async ({ page, site }) => {
   await page.getByRole("link", { name: "Plans" }).click();
@@ -93,14 +80,14 @@ test("a planned run warns of a client, records a skipped step, and commits all g
   await site.protect("front");
   await site.protect("back");
   await site.run("t1", "plan", "put", site.file("pair.yaml", plan("pair", "front\n      - name: back")));
-  const { exports } = await site.json("s1", "export", "list", "front");
-  const client = await attach(exports[0].disks[0].socket, "data");
+  const client = await site.attach("s1", "front");
   const inUse = /disk data is in use/i;
   await page.goto("/#/plans/pair");
   await page.getByRole("radio", { name: /^Planned/ }).check();
   await button(page, "Start planned run").click();
   await expect(page.getByRole("dialog")).toContainText(inUse);
   await presentable(page);
+  await page.getByLabel("Disconnect the clients").check();
   await confirm(page, "Start planned run", "pair");
   await act(page, "Refuse");
   client.destroy();

@@ -65,7 +65,7 @@ test("a lock is set after a preview of its cost, extended and withdrawn", async 
   await button(page, "Lock retention").click();
   await page.getByLabel("Period").fill("14d");
   await button(page, "Preview").click();
-  await expect(page.getByRole("dialog")).toContainText(/withdrawn for another 3 days.*The group takes/);
+  await expect(page.getByRole("dialog")).toContainText(/withdrawn for another 3 days.*the group takes/);
   expect(await lock()).toBeFalsy();
   await accessible(page);
   await confirm(page, "Lock retention", "shop");
@@ -88,7 +88,7 @@ test("a lock is set after a preview of its cost, extended and withdrawn", async 
   await page.getByLabel("Host labels").clear();
   await page.getByText("Ransomware protection").click();
   await page.getByRole("textbox", { name: "Lock recovery points for" }).fill("7");
-  await expect(card(page, "Definition")).toContainText(/asks to lock the retention.*The group takes/);
+  await expect(card(page, "Definition")).toContainText(/would be locked for 7d.*the group takes/);
   expect(await lock()).toBeFalsy();
 });
 
@@ -111,7 +111,7 @@ test("a suspicion has a banner, and its clean point is chosen for a failover", a
   await page.goto("/#/groups/ledger/failover?kind=unplanned");
   await expect(warning).toBeVisible();
   const begin = card(page, "Start a failover");
-  await expect(begin).toContainText("isolate the host and choose the last clean point");
+  await expect(begin).toContainText("ransomware may be running there, so isolate the host");
   await expect(begin).not.toContainText(/loses no|no writes are lost/i);
   expect(await site.run("t1", "failover", "planned", "ledger", "--dry-run")).toContain("keeps everything that it has");
   expect(await site.run("t1", "failover", "unplanned", "ledger", "--dry-run")).not.toContain("failover planned");

@@ -1,7 +1,9 @@
 // The site that systest/console_test.go runs: the source s1, and the master targets t1, t2 and t3.
 import { expect, type Page } from "@playwright/test";
 import { execFile } from "node:child_process";
+import { once } from "node:events";
 import { writeFileSync } from "node:fs";
+import { connect, type Socket } from "node:net";
 import { promisify } from "node:util";
 
 const { SITE_BIN, SITE_DIR, SITE_CONTROL } = process.env;
@@ -55,6 +57,16 @@ export class Site {
   /** Writes to a group at s1, and waits until that is replicated. */
   write(group: string, count: number): Promise<void> {
     return control("write", group, count);
+  }
+
+  /** Opens a group's disk "data" at a host or node as an NBD client does, with the option NBD_OPT_EXPORT_NAME. */
+  async attach(node: string, group: string): Promise<Socket> {
+    const { exports } = await this.json(node, "export", "list", group);
+    const client = connect(exports[0].disks[0].socket).on("error", () => {}); // a failover disconnects it
+    await once(client, "data");
+    client.write(Buffer.from("\0\0\0\x03IHAVEOPT\0\0\0\x01\0\0\0\x04data"));
+    await once(client, "data");
+    return client;
   }
 
   /** Overwrites the start of a group's disk with ciphertext, as ransomware would. */

@@ -153,7 +153,7 @@ test("the three tasks recover their files, even when they overlap", async ({ pag
     await expect(card(page, "Return to the primary site")).toContainText("s1 is in sync");
     await button(page, "Fail back").click();
     // The checks follow the state a moment later, and a click is lost if they move the button.
-    await expect(page.getByRole("dialog")).toContainText(/unmount the disks\.6 checks passed/);
+    await expect(page.getByRole("dialog")).toContainText(/unmount the disks\.\d checks passed/);
     await confirm(page, "Fail back", "shop");
     await reached("Done");
     expect(await latest("shop", "orders/orders.csv")).toEqual(orders);

@@ -47,7 +47,7 @@ test("a lost host comes first, and leads to the plan with what it would lose", a
   await expect(card(page, "Start a run")).toContainText("billing, back to");
   await presentable(page);
   await button(page, "Start unplanned run").click();
-  await expect(page.getByRole("dialog")).toContainText(/billing.*since its last contact, \d.*Isolate it/);
+  await expect(page.getByRole("dialog")).toContainText(/billing: the last contact with s1 was at \d.*isolate it/);
   await presentable(page);
 
   await site.start("s1");

@@ -2,6 +2,7 @@
 import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
 import { Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
 import { createConnectTransport } from "@connectrpc/connect-web";
+import { askForConsent } from "./consent";
 import { AdminService, ErrorDetailSchema } from "./gen/admin/v1/admin_pb";
 import { noticeHeld } from "./held";
 import { readSession } from "./session";
@@ -39,7 +40,12 @@ const stoppable: Interceptor = (next) => async (request) => {
 
 export const api = createClient(
   AdminService,
-  createConnectTransport({ baseUrl: "/", useBinaryFormat: true, fetch: send, interceptors: [stoppable, noticeHeld] }),
+  createConnectTransport({
+    baseUrl: "/",
+    useBinaryFormat: true,
+    fetch: send,
+    interceptors: [stoppable, noticeHeld, askForConsent],
+  }),
 );
 
 /** The cause of an error and the way on, in words. */

@@ -60,13 +60,14 @@ export function useLoad<T>(
 /** How long an answer may take before the page says that it is still waiting. */
 const slowAfterMs = 4000;
 
-/** Whether the calling component has been on the page for longer than an answer should take. */
-export function useSlow(): boolean {
+/** Whether the calling component has been on the page, with this subject, for longer than an answer should take. */
+export function useSlow(subject?: string): boolean {
   const [slow, setSlow] = useState(false);
   useEffect(() => {
+    setSlow(false);
     const timer = setTimeout(() => setSlow(true), slowAfterMs);
     return () => clearTimeout(timer);
-  }, []);
+  }, [subject]);
   return slow;
 }
 

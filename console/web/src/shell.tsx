@@ -18,6 +18,7 @@ import { Tour } from "./pages/tour/tour";
 import { route } from "./router";
 import { may, type Person, signOut } from "./session";
 import { NoMajority } from "./ui/action";
+import { Refusals } from "./ui/consequences";
 import { Heading, Tabs } from "./ui/layout";
 import { Badge, Loading, Notice, Problem } from "./ui/notice";
 import { Time } from "./ui/time";
@@ -93,6 +94,7 @@ export function Shell({ person }: { person: Person }) {
         {person.demo && <Tour />}
         <Page key={address} />
       </main>
+      <Refusals />
     </>
   );
 }

@@ -19,6 +19,7 @@ import { Failover } from "./failover/page";
 import { Files } from "./files/page";
 import { fixButtons } from "./remedy";
 import { Retention } from "./retention";
+import { UnfinishedRollback } from "./rollback";
 import { SilentHosts } from "./silent";
 import { SuspicionBanner, useSuspicions } from "./suspicion";
 import { bookmark, type Outcome, OutcomeNotice, pause, TaskButton } from "./tasks";
@@ -53,6 +54,7 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
   const toldElsewhere = [
     ...(current === "Failover" ? ofFailover : banner ? ["silent", "host-lost"] : []),
     ...(suspicions.length ? ["mass-encryption"] : []),
+    ...(group.rollback ? ["rollback-unfinished", ...ofFailover] : []),
   ];
   return (
     <>
@@ -81,6 +83,7 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
         <a href={href(["events"], { object: `group/${name}` })}>Event log</a>
       </Heading>
       <OutcomeNotice of={outcome} />
+      <UnfinishedRollback group={group} onDone={setOutcome} />
       {banner && <SilentHosts host={group.source} />}
       {suspicions.map((suspicion) => (
         <SuspicionBanner key={suspicion.number} suspicion={suspicion} />

@@ -1,7 +1,8 @@
-// A group's retention lock, and what a new one would cost.
+// A group's retention lock.
 import { api } from "../api";
-import { bytes, count, duration, seconds, setting, who } from "../format";
-import type { LockCost, RetentionLock } from "../gen/admin/v1/lock_pb";
+import { prepare } from "../call";
+import { count, duration, seconds, setting, who } from "../format";
+import type { RetentionLock } from "../gen/admin/v1/lock_pb";
 import { useLoad } from "../load";
 import { operands } from "../quote";
 import { retentionText } from "../retention";
@@ -9,7 +10,7 @@ import { may } from "../session";
 import { Action } from "../ui/action";
 import { Field, text } from "../ui/field";
 import { Card, Facts } from "../ui/layout";
-import { Badge, Empty, Notice } from "../ui/notice";
+import { Badge, Empty } from "../ui/notice";
 import { Previewed } from "../ui/previewed";
 import { Time } from "../ui/time";
 
@@ -72,25 +73,16 @@ function LockFacts({ lock }: { lock: RetentionLock }) {
 function SetLock({ group, extend }: { group: string; extend: boolean }) {
   const max = useLoad((o) => api.getLockSettings({}, o), []).value?.max;
   const period = (fields: FormData) => text(fields, "period").replace(/\s+/g, "");
-  const lock = (fields: FormData, dryRun: boolean) => api.lockRetention({ group, period: period(fields), dryRun });
   return (
     <Previewed
       label={extend ? "Extend lock" : "Lock retention"}
       title={`Lock the retention of ${group}`}
       form="lock"
       kind="primary"
-      preview={(fields) => lock(fields, true)}
-      show={({ lock: next, cost }) => (
-        <>
-          {next && <LockFacts lock={next} />}
-          {cost && <Cost of={cost} />}
-          <Notice tone="warn">
-            <strong>Once the lock is firm, no one can remove or shorten it</strong>, even if the nodes are full.
-          </Notice>
-        </>
-      )}
+      preview={(fields) => api.lockRetention({ group, period: period(fields), dryRun: true })}
+      show={({ lock: next }) => next && <LockFacts lock={next} />}
       name={() => group}
-      run={(fields) => lock(fields, false)}
+      call={(fields) => prepare("lockRetention", { group, period: period(fields) })}
       command={(fields) => ["retention", "lock", ...operands(group, period(fields))]}
     >
       <Field
@@ -100,22 +92,6 @@ function SetLock({ group, extend }: { group: string; extend: boolean }) {
         help={`How long each point stays locked, such as 14d.${seconds(max) ? ` This site allows up to ${setting(seconds(max))}.` : ""}`}
       />
     </Previewed>
-  );
-}
-
-export function Cost({ of: cost }: { of: LockCost }) {
-  return (
-    <p>
-      The group takes {bytes(cost.storedBytes)} now, and the nodes have {bytes(cost.freeBytes)} free.{" "}
-      {cost.growthBytesPerDay
-        ? `It will need about ${bytes(cost.needsBytes)} more, of which ${bytes(cost.extraBytes)} only because of the lock.`
-        : "No growth is predicted: its history has its full length, or is too short to tell."}{" "}
-      {cost.shortAt && (
-        <strong class="tinted bad">
-          At the present rate, space runs out on <Time at={cost.shortAt} />.
-        </strong>
-      )}
-    </p>
   );
 }
 

@@ -1,6 +1,7 @@
 // The virtual machines of all hosts, the unprotected ones first, and the hosts as whole servers.
 import { useState } from "preact/hooks";
 import { api } from "../api";
+import { prepare } from "../call";
 import { bytes, count, list, parseLabels, plural, sentence } from "../format";
 import type { HostInventory, InventoryMachine } from "../gen/admin/v1/inventory_pb";
 import { changed, every } from "../live";
@@ -187,9 +188,9 @@ function Protect({ host: inventory, machine }: { host: HostInventory; machine: I
   const leftOut = (fields: FormData) =>
     disks.map(({ target }) => target).filter((target) => !fields.getAll("disk").includes(target));
 
-  function protect(fields: FormData, dryRun: boolean) {
+  function request(fields: FormData) {
     const exclude = leftOut(fields);
-    return api.protectMachine({
+    return {
       host,
       name,
       group: text(fields, "group"),
@@ -197,8 +198,7 @@ function Protect({ host: inventory, machine }: { host: HostInventory; machine: I
       exclude: exclude.length ? exclude : ["none"],
       capture,
       interval: text(fields, "interval"),
-      dryRun,
-    });
+    };
   }
 
   function command(fields: FormData) {
@@ -219,14 +219,17 @@ function Protect({ host: inventory, machine }: { host: HostInventory; machine: I
       label="Protect"
       title={`Protect ${name}`}
       kind="primary"
-      preview={async (fields) => ({ ...(await protect(fields, true)), excluded: leftOut(fields) })}
+      preview={async (fields) => ({
+        ...(await api.protectMachine({ ...request(fields), dryRun: true })),
+        excluded: leftOut(fields),
+      })}
       show={({ notes, warnings, excluded }) => (
         <Plan
           notes={notes}
           warnings={excluded.length ? [...warnings, `${list(excluded)} cannot be recovered.`] : warnings}
         />
       )}
-      run={(fields) => protect(fields, false)}
+      call={(fields) => prepare("protectMachine", request(fields))}
       command={command}
     >
       {!onlySnapshots && !group && (

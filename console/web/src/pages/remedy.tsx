@@ -86,6 +86,7 @@ const mayBeLost = (group: Group) => (unheard(group) || suffers(group, "silent"))
 function nextPage(group: Group): [label: string, address: string] | undefined {
   const failover = ["groups", group.id, "failover"];
   if (noMajority.value) return ["See the nodes", "#/site"];
+  if (group.rollback) return ["Finish rollback", href(["groups", group.id, "undo"])];
   if (group.job) return ["Show progress", href(failover)];
   if (allows(group, "Commit")) return ["Commit or cancel", href(failover)];
   if (suffers(group, "writer-down") || mayBeLost(group)) return ["Fail over", href(failover, { kind: "unplanned" })];

@@ -1,6 +1,7 @@
 // Requests that wait for a delay or for a second person, and those that have ended.
 import { useEffect, useState } from "preact/hooks";
 import { api } from "../api";
+import { prepare } from "../call";
 import { plural, seconds, sentence, setting, who } from "../format";
 import type { HeldRequest } from "../gen/admin/v1/requests_pb";
 import { lastHeld } from "../held";
@@ -132,16 +133,16 @@ function Decision({ request, onCancelled }: { request: HeldRequest; onCancelled:
           title="Approve this request"
           kind="primary"
           right="review"
-          run={() => api.approveRequest({ id })}
+          call={() => prepare("approveRequest", { id })}
         >
           {about}
           <p>Someone may have stolen the author's credentials. Ask the author directly before you approve.</p>
         </Action>
       )}
       {request.maySkipDelay.includes(`${person?.role}/${person?.name}`) && (
-        <Action label="Skip delay" right="review" run={() => api.approveRequest({ id, skipDelay: true })}>
+        <Action label="Skip delay" right="review" call={() => prepare("approveRequest", { id, skipDelay: true })}>
           {about}
-          <p>Once two approvers have agreed to this, the request runs and cannot be undone. Locked points are kept.</p>
+          <p>Locked points are kept, even without the delay.</p>
         </Action>
       )}
       <Action

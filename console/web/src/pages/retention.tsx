@@ -1,5 +1,6 @@
 // How long a group's recovery points are kept, and what another retention would delete.
 import { api } from "../api";
+import { prepare } from "../call";
 import { bytes, count, duration, plural, sentence } from "../format";
 import type { PlanRetentionResponse, RetentionReason } from "../gen/admin/v1/admin_pb";
 import type { GroupProps } from "../group";
@@ -12,7 +13,6 @@ import { text } from "../ui/field";
 import { Card, Facts, Table } from "../ui/layout";
 import { Answer, Hint, Notice } from "../ui/notice";
 import { Previewed } from "../ui/previewed";
-import { DeletionWaits } from "../ui/safeguards";
 import { RetentionFields } from "../ui/span";
 import { Time } from "../ui/time";
 import { Lock } from "./lock";
@@ -78,7 +78,7 @@ function Change({ group, policy }: { group: string; policy: string }) {
       preview={(fields) => api.planRetention({ group, policy: text(fields, "policy") })}
       show={(plan) => <Effects plan={plan} />}
       name={() => group}
-      run={(_, plan) => api.setRetention({ group, policy: plan.policy })}
+      call={(_, plan) => prepare("setRetention", { group, policy: plan.policy })}
       command={(fields) => ["retention", "set", ...operands(group, text(fields, "policy"))]}
     >
       <RetentionFields initial={policy} />
@@ -90,32 +90,14 @@ function Change({ group, policy }: { group: string; policy: string }) {
 const total = (reasons: RetentionReason[]) => reasons.reduce((sum, { points }) => sum + points, 0n);
 
 function Effects({ plan }: { plan: PlanRetentionResponse }) {
-  const dropped = total(plan.drop);
   return (
     <>
       <p>{retentionText(plan.policy)}</p>
-      {dropped ? (
-        <Notice tone="bad">
-          <strong>{plural(dropped, "recovery point")} will be deleted permanently</strong>, which frees up to{" "}
-          {bytes(plan.freesAtMostBytes)}.
-          <ul>
-            {plan.drop.map(({ reason, points, oldest, newest }) => (
-              <li key={reason}>
-                {count(points)} from <Time at={oldest} /> to <Time at={newest} />: {reason}
-              </li>
-            ))}
-          </ul>
-        </Notice>
-      ) : (
-        <Notice tone="good">
-          <strong>No recovery point is deleted now.</strong> Points are deleted as they age.
-        </Notice>
-      )}
       <p>
         This policy keeps {plural(total(plan.keep), "recovery point")} now, including all pins and holds.
+        {plan.freesAtMostBytes > 0n && ` It frees up to ${bytes(plan.freesAtMostBytes)}.`}
         {plan.needsBytes > 0n && ` It will need ${bytes(plan.needsBytes)} more, and ${bytes(plan.freeBytes)} are free.`}
       </p>
-      <DeletionWaits what="Any part of the change that keeps fewer points" />
       {plan.shortAt && (
         <Notice tone="warn">
           <strong>Warning:</strong> at the present rate, space runs out on <Time at={plan.shortAt} />, when the history

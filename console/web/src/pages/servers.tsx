@@ -1,6 +1,7 @@
 // The hosts as whole servers, and what they share with virtual machines.
 import type { ComponentChildren } from "preact";
 import { api } from "../api";
+import { prepare } from "../call";
 import { parseLabels, sentence } from "../format";
 import type { HostInventory, InventoryMachine, ProtectMachineResponse } from "../gen/admin/v1/inventory_pb";
 import { flags, pairs } from "../quote";
@@ -113,7 +114,7 @@ function Protect({ host, group }: { host: string; group: string }) {
           {plan.needsAccept && <Notice tone="warn">By continuing, you accept these problems and changes.</Notice>}
         </>
       )}
-      run={(fields, { needsAccept }) => api.protectMachine({ ...request(fields), accept: needsAccept })}
+      call={(fields, { needsAccept }) => prepare("protectMachine", { ...request(fields), accept: needsAccept })}
       command={command}
     >
       <p>
@@ -165,7 +166,7 @@ export function Release({ host, name, manageHint, children }: ReleaseProps) {
       preview={() => api.releaseMachine({ ...request, dryRun: true })}
       show={(plan) => <Plan {...plan} />}
       name={() => name ?? host}
-      run={() => api.releaseMachine(request)}
+      call={() => prepare("releaseMachine", request)}
       command={() => (name ? vmCommand("release", name, { host }) : ["server", "release", ...flags({ host })])}
     >
       <NotAllowed hint={manageHint} />

@@ -1,5 +1,6 @@
 // Suspicions of mass encryption: the banner of a group, and the warning about a chosen point.
 import { api } from "../api";
+import { prepare } from "../call";
 import { bytes, plural } from "../format";
 import type { Suspicion } from "../gen/admin/v1/suspicion_pb";
 import { changed } from "../live";
@@ -9,7 +10,6 @@ import { may } from "../session";
 import { SuspicionState } from "../states";
 import { Action } from "../ui/action";
 import { Warnings } from "../ui/point";
-import { DeletionWaits } from "../ui/safeguards";
 import { Time } from "../ui/time";
 
 /** The suspicions that no one has closed, of one group or, with an empty name, of all. */
@@ -22,7 +22,7 @@ export function useSuspicions(group: string): Suspicion[] {
 export function SuspicionBanner({ suspicion }: { suspicion: Suspicion }) {
   const { group, number, cleanPoint, keptUntil, replacedBytes, randomFiles, lostHeaders } = suspicion;
   const open = suspicion.state === SuspicionState.open;
-  const close = (falseAlarm: boolean) => api.closeSuspicion({ group, number, falseAlarm });
+  const close = (falseAlarm: boolean) => prepare("closeSuspicion", { group, number, falseAlarm });
   return (
     <section class={`notice ${open ? "bad" : "warn"} stack banner`} aria-label={`Suspicion ${number}`}>
       <h2>
@@ -53,18 +53,14 @@ export function SuspicionBanner({ suspicion }: { suspicion: Suspicion }) {
         </a>
         {may("operate") && (
           <>
-            <Action label="Mark as resolved" name={group} run={() => close(false)}>
-              <p>
-                Do this after you have recovered. The alert ends and the pin stays, but “Last clean point” no longer
-                avoids these writes.
-              </p>
+            <Action label="Mark as resolved" name={group} call={() => close(false)}>
+              <p>Do this after you have recovered. The alert ends and the pin stays.</p>
             </Action>
-            <Action label="Dismiss as a false alarm" name={group} run={() => close(true)}>
+            <Action label="Dismiss as a false alarm" name={group} call={() => close(true)}>
               <p>
                 The alert ends, and the clean point is released. For 90 days, similar writes to this group raise no
                 alarm.
               </p>
-              <DeletionWaits what="The release of the point" />
             </Action>
           </>
         )}

@@ -2,28 +2,26 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { api } from "../api";
 import { now } from "../clock";
-import { bytes, plural } from "../format";
-import type { Group, RollbackResponse } from "../gen/admin/v1/admin_pb";
+import { plural } from "../format";
+import type { Group } from "../gen/admin/v1/admin_pb";
 import type { BisectResponse, BisectStep } from "../gen/admin/v1/check_pb";
 import type { GroupProps } from "../group";
-import { useAction, useLoad } from "../load";
-import { pointText, usePoint } from "../point";
+import { useAction } from "../load";
+import { pointText } from "../point";
 import { href } from "../router";
 import { may } from "../session";
-import { Action } from "../ui/action";
 import { Field, text } from "../ui/field";
 import { Card, Table } from "../ui/layout";
-import { Answer, Badge, Empty, Notice, Problem, type Tone } from "../ui/notice";
+import { Badge, Empty, Notice, Problem, type Tone } from "../ui/notice";
 import { StateOf, Warnings } from "../ui/point";
 import { Time } from "../ui/time";
-import { PointPicker } from "./failover/picker";
-import { Preflight, usePreflight } from "./failover/preflight";
 import { Visible } from "./files/lines";
 import { encode } from "./files/path";
 import { Question, readQuestion } from "./question";
+import { Rollback } from "./rollback";
 
 export function Undo({ group, query }: GroupProps) {
-  const [at, setAt] = useState(query.get("at") ?? "");
+  const [at, setAt] = useState(query.get("at") ?? group.rollback?.point ?? "");
   if (!may("operate"))
     return (
       <Card title="Undo a mistake">
@@ -162,66 +160,4 @@ function Found({ group, result, aboutFile }: { group: string; result: BisectResp
       </div>
     </div>
   );
-}
-
-function Rollback({ group, at, choose }: { group: Group; at: string; choose: (at: string) => void }) {
-  const { id, source } = group;
-  const [done, setDone] = useState<RollbackResponse>();
-  const typed = usePoint(at, group.epoch);
-  const point = useLoad(
-    async (o) => (at.trim() ? api.resolvePoint({ group: id, point: typed(), beforeFailover: true }, o) : null),
-    [id, at],
-  );
-  const exact = point.value?.point;
-  const state = point.value && (
-    <>
-      <p>
-        <StateOf time={point.value.time} point={point.value.point} /> replace those on {source}. The{" "}
-        {plural(point.value.laterWrites, "later write")} will be kept as a branch.
-      </p>
-      <Warnings of={point.value.warnings} />
-    </>
-  );
-  return (
-    <Card title="Roll back">
-      <p>
-        The host's disks return to a recovery point, in place. First shut the VM down, or stop the applications and
-        detach the disks.
-      </p>
-      <PointPicker group={id} at={at} onChange={choose} />
-      {at.trim() && <Answer of={point}>{() => state}</Answer>}
-      <div class="row">
-        <Action
-          label="Roll back"
-          title={`Roll ${id} back on ${source}`}
-          kind="danger"
-          name={id}
-          disabled={!exact}
-          run={async () => setDone(await api.rollback({ group: id, point: exact, stepTimeout: { seconds: 120n } }))}
-        >
-          {state}
-          <RollbackChecks group={group} point={exact} shown={point.value?.warnings} />
-          <p>Keep this page open until the rollback has finished. If it is interrupted, start it again.</p>
-        </Action>
-      </div>
-      <div class="stack" role="status">
-        {done && (
-          <Notice tone="good">
-            <strong>
-              Rolled back to recovery point {done.point}, after sending {bytes(done.sentBytes)}.
-            </strong>{" "}
-            Attach the disks or start the VM on {source}.
-          </Notice>
-        )}
-        <Warnings of={done?.warnings.filter((warning) => !point.value?.warnings.includes(warning)) ?? []} />
-      </div>
-    </Card>
-  );
-}
-
-/** The checks are about the state before the rollback, so they end when the group leaves its epoch. */
-function RollbackChecks({ group, point, shown }: { group: Group; point?: string; shown?: string[] }) {
-  const before = useRef(group.epoch).current === group.epoch;
-  const checks = usePreflight(group, before && point ? { kind: "rollback" } : undefined, point);
-  return <Preflight of={checks} shown={shown} />;
 }

@@ -4,8 +4,7 @@ import { bytes, duration, plural } from "../format";
 import type { Group } from "../gen/admin/v1/admin_pb";
 import type { Leg } from "../gen/admin/v1/relay_pb";
 import { Card } from "../ui/layout";
-import { Notice } from "../ui/notice";
-import { Ago, Time } from "../ui/time";
+import { Time } from "../ui/time";
 
 /** Lag and rate, as far as they are known. */
 export function flow({ connected, lagSeconds, bytesPerSecond }: Leg): string {
@@ -67,30 +66,5 @@ export function Way({ group: { way } }: { group: Group }) {
         </p>
       )}
     </Card>
-  );
-}
-
-/** What an unplanned failover would leave at relays. */
-export function Backlogs({ group: { id, way }, named }: { group: Group; named: boolean }) {
-  return (
-    <>
-      {way?.backlogs
-        .filter(({ writes, silent }) => writes > 0n || silent)
-        .map(({ relay, writes, silent, heard }) => (
-          <Notice key={relay} tone="warn">
-            <strong>
-              Relay {relay} {writes > 0n ? `holds ${plural(writes, "write")}` : "may hold writes"}
-              {named && ` of ${id}`} that this site has not stored.
-            </strong>{" "}
-            {silent ? "The relay does not respond" : "The relay delivers these writes even if the host is down"}
-            {heard && (
-              <>
-                , and last reported <Ago at={heard} />
-              </>
-            )}
-            . To include these writes in the failover, wait until this notice disappears.
-          </Notice>
-        ))}
-    </>
   );
 }

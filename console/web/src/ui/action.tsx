@@ -2,11 +2,15 @@
 import type { ComponentChildren } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { stopWaiting } from "../api";
+import { type Call, useConsequences } from "../call";
+import type { Consequence } from "../gen/admin/v1/consent_pb";
 import { noMajority } from "../live";
 import { useAction, useSlow } from "../load";
 import { href, replace, route } from "../router";
 import { may, type Right } from "../session";
 import { type Commands, FormCommand, type Note } from "./command";
+import { ConfirmClients, Preview } from "./consequences";
+import { useFormValue } from "./formvalue";
 import { Notice, Problem } from "./notice";
 
 /** What an action returns if its dialog has a further step. */
@@ -18,8 +22,13 @@ export interface Props {
   submit?: string;
   /** Called when the dialog has closed. */
   onClose?: () => void;
-  /** Gets the values of the fields among the children. */
-  run: (fields: FormData) => Promise<unknown>;
+  /**
+   * The call that the action makes, from the values of the fields among the children. The dialog shows the call's
+   * consequences, and accepts exactly those. Use it for every call that can destroy something.
+   */
+  call?: (fields: FormData) => Call;
+  /** What the action does if it has no `call`. */
+  run?: (fields: FormData) => Promise<unknown>;
   kind?: "primary" | "danger";
   right?: Right;
   disabled?: boolean;
@@ -37,9 +46,12 @@ export interface Props {
   commandNote?: Note;
   /** The dialog opens by itself if the page's address has this value in `?form=`. */
   form?: string;
-  /** Consequences and fields, shown in a dialog. Without any the button acts at once. */
+  /** An explanation and fields, shown in a dialog. Without any the button acts at once. */
   children?: ComponentChildren;
 }
+
+const perform = async ({ call, run }: Props, fields: FormData, shown: Consequence[] = []) =>
+  call ? call(fields).make(shown) : run?.(fields);
 
 export function Action(props: Props) {
   const [asking, setAsking] = useState(false);
@@ -57,7 +69,7 @@ export function Action(props: Props) {
     setAsking(false);
     props.onClose?.();
   };
-  const click = () => (props.children ? setAsking(true) : void run(() => props.run(new FormData())));
+  const click = () => (props.children ? setAsking(true) : void run(() => perform(props, new FormData())));
   return (
     <>
       <button
@@ -104,12 +116,19 @@ function StillWaiting({ button }: { button?: boolean }) {
 }
 
 function Dialog(props: Props) {
-  const { label, title, name, kind, disabled, obstacle, children, run, onClose } = props;
+  const { label, title, name, kind, disabled, obstacle, children, onClose } = props;
   const blocked = !props.local && noMajority.value;
   const dialog = useRef<HTMLDialogElement>(null);
   const id = useId();
   const [typed, setTyped] = useState("");
   const action = useAction();
+  const form = useRef<HTMLFormElement>(null);
+  const call = useFormValue(form, obstacle ? undefined : props.call);
+  const consequences = useConsequences(call);
+  const shown = consequences.value ?? [];
+  // A slow preview must not hold up an emergency. The daemon refuses whatever has not been shown.
+  const slow = useSlow(call?.request);
+  const previewing = !consequences.value && !consequences.error && !slow;
   useLayoutEffect(() => {
     dialog.current?.showModal();
     // The first field gets the keys, and a long dialog is still read from its top.
@@ -117,9 +136,12 @@ function Dialog(props: Props) {
     dialog.current?.scrollTo(0, 0);
   }, []);
 
-  async function submit(form: HTMLFormElement) {
+  const confirmed = !name || typed.trim() === name;
+  const ready = confirmed && !previewing && !blocked && !disabled;
+
+  async function submit(fields: FormData) {
     let result: unknown;
-    const accepted = await action.run(async () => (result = await run(new FormData(form))));
+    const accepted = await action.run(async () => (result = await perform(props, fields, shown)));
     if (accepted && result !== keepOpen) dialog.current?.close();
   }
 
@@ -135,14 +157,17 @@ function Dialog(props: Props) {
       }}
     >
       <form
+        ref={form}
         class="stack"
         onSubmit={(event) => {
           event.preventDefault();
-          void submit(event.currentTarget);
+          void submit(new FormData(event.currentTarget));
         }}
       >
         <h2 id={id}>{title ?? label}</h2>
         {obstacle || children}
+        <Preview of={consequences} />
+        <ConfirmClients of={shown} />
         {!obstacle && props.command && <FormCommand of={props.command} note={props.commandNote} />}
         {name && (
           <label class="field">
@@ -166,12 +191,7 @@ function Dialog(props: Props) {
             {action.busy ? "Stop waiting" : "Back"}
           </button>
           {!obstacle && (
-            <button
-              type="submit"
-              class={kind ?? "primary"}
-              aria-busy={action.busy}
-              disabled={action.busy || blocked || disabled || (!!name && typed.trim() !== name)}
-            >
+            <button type="submit" class={kind ?? "primary"} aria-busy={action.busy} disabled={action.busy || !ready}>
               {props.submit ?? label}
             </button>
           )}

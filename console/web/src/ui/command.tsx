@@ -2,6 +2,7 @@
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type Args, commandLine } from "../quote";
+import { useFormValue } from "./formvalue";
 
 /** One command, or several of which each runs only if the one before it succeeded. */
 export type Commands = Args | Args[];
@@ -62,27 +63,7 @@ export function Equivalent({ of, note }: { of: Commands; note?: Note }) {
 /** Equivalent for the fields of the form that it is in. It shows nothing while `of` throws. */
 export function FormCommand({ of, note }: { of: (fields: FormData) => Commands; note?: Note }) {
   const place = useRef<HTMLSpanElement>(null);
-  const [edits, setEdits] = useState(0);
-  const [commands, setCommands] = useState<Commands>([]);
-  const form = () => place.current!.closest("form")!;
-
-  useLayoutEffect(() => {
-    // An edit can add, remove or set other fields, and those changes are rendered after its event.
-    const edited = () => setEdits((n) => n + 1);
-    const observer = new MutationObserver(edited);
-    observer.observe(form(), { subtree: true, childList: true, attributeFilter: ["value", "name", "disabled"] });
-    form().addEventListener("input", edited);
-    return () => observer.disconnect();
-  }, []);
-
-  useLayoutEffect(() => {
-    try {
-      setCommands(of(new FormData(form())));
-    } catch {
-      setCommands([]); // Submitting the form shows the error.
-    }
-  }, [edits, of]);
-
+  const commands = useFormValue(place, of) ?? [];
   return (
     <>
       <span ref={place} hidden />

@@ -1,18 +1,20 @@
 // An action whose dialog first asks the site what the action would do.
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import type { Call } from "../call";
 import { Action, keepOpen, type Props as ActionProps } from "./action";
 
-interface Props<Effects> extends Omit<ActionProps, "run" | "name" | "onClose"> {
+interface Props<Effects> extends Omit<ActionProps, "call" | "run" | "name" | "onClose"> {
   /** A dry run. It is made on request and not during typing, because the site records each one that fails. */
   preview: (fields: FormData) => Promise<Effects>;
   show: (effects: Effects) => ComponentChildren;
   /** What the operator has to type, if these effects need that. */
   name?: (effects: Effects) => string | undefined;
-  run: (fields: FormData, effects: Effects) => Promise<unknown>;
+  /** The call that follows the preview. */
+  call: (fields: FormData, effects: Effects) => Call;
 }
 
-export function Previewed<Effects>({ preview, show, name, run, children, ...props }: Props<Effects>) {
+export function Previewed<Effects>({ preview, show, name, call, children, ...props }: Props<Effects>) {
   const [seen, setSeen] = useState<{ effects: Effects }>();
   const edits = useRef(0);
   const result = useRef<HTMLDivElement>(null);
@@ -24,7 +26,6 @@ export function Previewed<Effects>({ preview, show, name, run, children, ...prop
   }
 
   async function next(fields: FormData) {
-    if (seen) return run(fields, seen.effects);
     const before = edits.current;
     const effects = await preview(fields);
     if (before === edits.current) setSeen({ effects });
@@ -36,6 +37,7 @@ export function Previewed<Effects>({ preview, show, name, run, children, ...prop
       {...props}
       submit={seen ? props.submit : "Preview"}
       name={seen && name?.(seen.effects)}
+      call={seen && ((fields) => call(fields, seen.effects))}
       run={next}
       onClose={discard}
     >

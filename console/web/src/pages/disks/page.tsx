@@ -1,9 +1,11 @@
 // A group's disks and settings on its host, and the end of its protection.
 import { useState } from "preact/hooks";
 import { api } from "../../api";
+import { prepare } from "../../call";
 import { bytes } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
-import type { ConfiguredGroup, HostDisks } from "../../gen/admin/v1/groups_pb";
+import type { GrowDiskResponse } from "../../gen/admin/v1/disks_pb";
+import type { ConfiguredGroup, DeleteGroupResponse, HostDisks } from "../../gen/admin/v1/groups_pb";
 import { allows, atSecondary, type GroupProps } from "../../group";
 import { every } from "../../live";
 import { useLoad } from "../../load";
@@ -116,8 +118,7 @@ interface Target {
 }
 
 function Grow({ host, group, disk, report }: Target & { disk: string }) {
-  async function grow() {
-    const { before, after, clients } = await api.growDisk({ host, group, disk });
+  function grown({ before, after, clients }: GrowDiskResponse) {
     if (before === after) throw new Error(`The disk still has ${bytes(after)}. Enlarge its image or device first.`);
     const reconnect = clients ? " Its clients see the new size when they reconnect." : "";
     report(`Disk ${disk} grew from ${bytes(before)} to ${bytes(after)}.${reconnect}`);
@@ -126,7 +127,7 @@ function Grow({ host, group, disk, report }: Target & { disk: string }) {
     <Action
       label="Grow"
       title={`Grow ${disk}`}
-      run={grow}
+      call={() => prepare("growDisk", { host, group, disk }, grown)}
       command={() => ["disk", "grow", ...named(host, group, disk)]}
     >
       <p>
@@ -143,20 +144,18 @@ function Remove({ host, group, disk, report }: Target & { disk: string }) {
       label="Remove"
       title={`Remove ${disk} from ${group}`}
       name={disk}
-      run={async () => report(`Disk ${disk} was removed.`, (await api.removeDisk({ host, group, disk })).warnings)}
+      call={() =>
+        prepare("removeDisk", { host, group, disk }, ({ warnings }) => report(`Disk ${disk} was removed.`, warnings))
+      }
       command={() => ["disk", "remove", ...named(host, group, disk)]}
     >
-      <p>
-        The disk keeps its data, and earlier recovery points keep the disk. Later ones do not have it. The host refuses
-        while the disk has clients.
-      </p>
+      <p>The disk keeps its data, and earlier recovery points keep the disk. Later ones do not have it.</p>
     </Action>
   );
 }
 
 function Release({ host, group, report }: Target) {
-  async function release() {
-    const { complete, paths, warnings } = await api.deleteGroup({ host, group });
+  function done({ complete, paths, warnings }: DeleteGroupResponse) {
     const free = complete ? ` These contain every write, and are free for other use: ${paths.join(", ")}` : "";
     report(`The disks were released.${free}`, warnings);
   }
@@ -165,7 +164,7 @@ function Release({ host, group, report }: Target) {
       label="Release"
       title={`Release the disks of ${group}`}
       name={group}
-      run={release}
+      call={() => prepare("deleteGroup", { host, group }, done)}
       command={() => ["group", "remove", ...named(host, group)]}
     >
       <p>
@@ -192,7 +191,7 @@ function Protection({ group }: { group: Group }) {
           label={stopped ? "Delete recovery points" : "Stop protecting"}
           kind="danger"
           name={group.id}
-          run={(fields) => api.unprotectGroup({ group: group.id, ...read(fields) })}
+          call={(fields) => prepare("unprotectGroup", { group: group.id, ...read(fields) })}
           command={(fields) => {
             const { reason, deletePoints } = read(fields);
             const name = group.id.startsWith("-") ? ["--", group.id] : [group.id];
@@ -200,14 +199,13 @@ function Protection({ group }: { group: Group }) {
           }}
         >
           {stopped ? (
-            <p>All recovery points of {group.id} are deleted.</p>
+            <p>The group {group.id} stays unprotected.</p>
           ) : (
             <>
               <p>A disaster would lose all later writes. Protecting the group again needs a full copy.</p>
               <Option name="delete">Also delete all recovery points</Option>
             </>
           )}
-          <p>A deletion waits for the site's delay and approvers, and cannot be undone after that.</p>
           <Field label="Reason" name="reason" />
         </Action>
       }

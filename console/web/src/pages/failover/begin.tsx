@@ -1,7 +1,8 @@
 // Before a failover: which kind, which point, where to.
 import { useState } from "preact/hooks";
 import { api } from "../../api";
-import { sentence } from "../../format";
+import { prepare } from "../../call";
+import { plural, sentence } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
 import { allows, atSecondary, type GroupProps, stateName, underAttack, writer } from "../../group";
 import { noMajority, site } from "../../live";
@@ -10,12 +11,13 @@ import { pointSpec, usePoint } from "../../point";
 import { NodeState } from "../../states";
 import { Action, NoMajority } from "../../ui/action";
 import { Choice } from "../../ui/choice";
+import { Consequences } from "../../ui/consequences";
 import { Card } from "../../ui/layout";
 import { Answer, Notice } from "../../ui/notice";
 import { StateOf, Warnings } from "../../ui/point";
-import { Course, keepsAttack, type Kind, Loss } from "./outlook";
+import { Advice, Course, keepsAttack, type Kind } from "./outlook";
 import { PointPicker } from "./picker";
-import { ConfirmClients, Preflight, unanswered, usePreflight } from "./preflight";
+import { Preflight, usePreflight } from "./preflight";
 
 const kinds = {
   test: { title: "Test", text: "Open a disposable copy. Production is not affected.", operation: "TestFailover" },
@@ -62,14 +64,16 @@ export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: st
   const checked = kind !== "test" && exact && !refusal && !noMajority.value;
   const checks = usePreflight(group, checked ? { kind: `${kind}-failover`, node, noMachine: !boot } : undefined, exact);
 
-  async function start() {
+  function start() {
     const request = { group: group.id, node, hydrate, noMachine: !boot };
-    if (kind === "planned") return warn((await api.plannedFailover(request)).warnings);
-    const spec = pointSpec(exact ?? at);
-    warn([]);
-    if (kind === "test") return void (await api.testFailover({ ...request, point: spec }));
-    const { powerOff } = await api.unplannedFailover({ ...request, point: spec });
-    if (powerOff) warn([powerOff.text]);
+    function started(warnings: string[]) {
+      warn(warnings);
+      scrollTo(0, 0);
+    }
+    if (kind === "planned") return prepare("plannedFailover", request, ({ warnings }) => started(warnings));
+    const atPoint = { ...request, point: pointSpec(exact ?? at) };
+    if (kind === "test") return prepare("testFailover", atPoint, () => started([]));
+    return prepare("unplannedFailover", atPoint, ({ powerOff }) => started(powerOff ? [powerOff.text] : []));
   }
 
   const options = underAttack(group) ? { ...kinds, planned: { ...kinds.planned, text: keepsAttack } } : kinds;
@@ -80,6 +84,7 @@ export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: st
           <p>
             <StateOf time={p.time} point={p.point} />.
             {p.check && !p.check.notRun && ` Its recovery check ${p.check.passed ? "passed" : "FAILED"}.`}
+            {p.laterWrites > 0n && ` The site has ${plural(p.laterWrites, "later write")}.`}
             {p.reason && ` ${sentence(p.reason)}.`}
           </p>
           <Warnings of={p.warnings} />
@@ -87,10 +92,13 @@ export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: st
       )}
     </Answer>
   );
+  const advice = <Advice group={group} kind={kind} />;
+  const preflight = <Preflight of={checks} shown={point.value?.warnings} />;
   const outlook = (
     <>
-      <Loss group={group} kind={kind} point={point.value} />
-      <Preflight of={checks} shown={point.value?.warnings} />
+      {advice}
+      <Consequences of={checks.value?.consequences ?? []} />
+      {preflight}
     </>
   );
   return (
@@ -137,18 +145,14 @@ export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: st
           title={`Move production of ${group.id} to ${node || here}`}
           kind={kind === "unplanned" ? "danger" : "primary"}
           name={group.id}
-          disabled={
-            !!refusal ||
-            checks.value?.ready === false ||
-            (kind === "planned" ? unanswered(checks) : !(at.trim() && point.value))
-          }
-          run={() => start().then(() => scrollTo(0, 0))}
+          disabled={!!refusal || checks.value?.ready === false || (kind !== "planned" && !(at.trim() && point.value))}
+          call={start}
         >
           {kind !== "test" && (
             <>
               {chosen}
-              {outlook}
-              <ConfirmClients of={checks} />
+              {advice}
+              {preflight}
             </>
           )}
         </Action>

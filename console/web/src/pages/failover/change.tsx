@@ -1,6 +1,7 @@
 // Replaces the production disks with another recovery point, before or after the commit.
 import { useState } from "preact/hooks";
 import { api } from "../../api";
+import { prepare } from "../../call";
 import type { Group } from "../../gen/admin/v1/admin_pb";
 import { placed, writer } from "../../group";
 import { useLoad } from "../../load";
@@ -42,8 +43,8 @@ export function ChangePoint({ group, at }: { group: Group; at: string }) {
         label="Change point"
         name={id}
         disabled={!!group.job && group.job.kind !== "reverse"}
-        run={(fields) =>
-          api.changeRecoveryPoint({
+        call={(fields) =>
+          prepare("changeRecoveryPoint", {
             group: id,
             noMachine: !!group.machine && !fields.has("boot"),
             point: pointSpec(typed()),

@@ -1,5 +1,6 @@
 // After a failover: keep the point, try another, or give production back.
 import { api } from "../../api";
+import { prepare } from "../../call";
 import { position } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
 import { flushedTo, placed, writer } from "../../group";
@@ -57,7 +58,7 @@ export function Decide({ group, at, planned }: { group: Group; at: string | null
         </Action>
         {commit}
         <ChangePoint group={group} at={at ?? "latest"} />
-        <Action label="Cancel failover" name={id} run={() => api.cancelFailover({ group: id })}>
+        <Action label="Cancel failover" name={id} call={() => prepare("cancelFailover", { group: id })}>
           {cancel}
         </Action>
         {cancel}

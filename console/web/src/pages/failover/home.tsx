@@ -1,5 +1,5 @@
 // After the commit: reverse replication, then failback.
-import { api } from "../../api";
+import { prepare } from "../../call";
 import { bytes } from "../../format";
 import type { Group, Reverse } from "../../gen/admin/v1/admin_pb";
 import { allows, flushedTo, placed, writer } from "../../group";
@@ -7,7 +7,7 @@ import { Action } from "../../ui/action";
 import { Card, Facts, Progress } from "../../ui/layout";
 import { Hint, Notice } from "../../ui/notice";
 import { ProductionDisks } from "./disks";
-import { ConfirmClients, Preflight, unanswered, usePreflight } from "./preflight";
+import { Preflight, usePreflight } from "./preflight";
 import { FailBackVM } from "./vmware";
 
 export function Home({ group, warn }: { group: Group; warn: (warnings: string[]) => void }) {
@@ -29,7 +29,12 @@ export function Home({ group, warn }: { group: Group; warn: (warnings: string[])
       <div class="row">
         {group.vmwareGuest && <FailBackVM group={group} warn={warn} />}
         {allows(group, "ReverseReplicate") && (
-          <Action label="Replicate back" kind="primary" name={id} run={() => api.reverseReplicate({ group: id })}>
+          <Action
+            label="Replicate back"
+            kind="primary"
+            name={id}
+            call={() => prepare("reverseReplicate", { group: id })}
+          >
             <p>
               The disks of {source} are overwritten where they differ from production. Writes that only {source} has are
               first saved on that host, so they can still be recovered.
@@ -41,12 +46,11 @@ export function Home({ group, warn }: { group: Group; warn: (warnings: string[])
           title={`Move production of ${id} to ${source}`}
           kind="primary"
           name={id}
-          disabled={!possible || unanswered(checks)}
-          run={async () => warn((await api.failback({ group: id })).warnings)}
+          disabled={!possible}
+          call={() => prepare("failback", { group: id }, ({ warnings }) => warn(warnings))}
         >
           <p>
-            When {source} has caught up, the disks on {writer(group)} close and {source} accepts writes again. No writes
-            are lost.
+            When {source} has caught up, the disks on {writer(group)} close and {source} accepts writes again.
           </p>
           <Notice tone="warn">
             {placed(group)
@@ -54,7 +58,6 @@ export function Home({ group, warn }: { group: Group; warn: (warnings: string[])
               : `First stop the applications on ${writer(group)} and unmount the disks.`}
           </Notice>
           <Preflight of={checks} />
-          <ConfirmClients of={checks} />
         </Action>
       </div>
     </Card>

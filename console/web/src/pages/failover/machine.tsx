@@ -1,6 +1,7 @@
 // The machine of a group at the secondary site: where it runs, and the proof that it boots.
 import { base64Encode } from "@bufbuild/protobuf/wire";
 import { api, explain } from "../../api";
+import { prepare } from "../../call";
 import { duration, position, seconds, sentence } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
 import type { Placement } from "../../gen/admin/v1/runner_pb";
@@ -48,7 +49,7 @@ export function Machine({ group, placement }: { group: string; placement: Placem
                 label="Start VM"
                 kind="primary"
                 name={test ? undefined : group}
-                run={() => api.startMachine({ group, export: test })}
+                call={() => prepare("startMachine", { group, export: test })}
               >
                 <p>The VM boots from the current state of its disks.</p>
               </Action>

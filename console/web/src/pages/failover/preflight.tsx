@@ -24,7 +24,7 @@ export function usePreflight(group: Group, request?: Request, point = "latest"):
   );
 }
 
-/** Leaves out the warnings that the page has shown already. */
+/** Leaves out the warnings that the page has shown already, and those that are consequences. */
 export function Preflight({ of, shown = [] }: { of: Loaded<CheckFailoverResponse | null>; shown?: string[] }) {
   if (of.error)
     return (
@@ -34,24 +34,12 @@ export function Preflight({ of, shown = [] }: { of: Loaded<CheckFailoverResponse
     );
   if (of.value === undefined) return <Loading what="Checking…" />;
   if (!of.value) return null;
+  const told = [...shown, ...of.value.consequences.map(({ text }) => text)];
   const estimate = of.value.checks.find(({ name, result }) => name === "downtime" && result === CheckResult.ok);
   return (
     <>
       {estimate && <p>{sentence(estimate.text)}</p>}
-      <Checks of={of.value.checks.filter((check) => check !== estimate && !shown.includes(check.text))} />
+      <Checks of={of.value.checks.filter((check) => check !== estimate && !told.includes(check.text))} />
     </>
-  );
-}
-
-/** Whether the checks have yet to answer, so that it is not known if the disks are in use. */
-export const unanswered = (of: Loaded<CheckFailoverResponse | null>) => of.value === undefined && !of.error;
-
-/** Keeps a dialog from being submitted until the operator accepts that the disks are in use. */
-export function ConfirmClients({ of }: { of: Loaded<CheckFailoverResponse | null> }) {
-  if (!of.value?.checks.some(({ name }) => name === "clients")) return null;
-  return (
-    <label class="option">
-      <input type="checkbox" required /> Disconnect the clients that are using the disks
-    </label>
   );
 }

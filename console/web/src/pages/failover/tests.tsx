@@ -1,5 +1,6 @@
 // The test failovers of a group that are open, on any node: each has a pin in the catalog.
 import { api } from "../../api";
+import { prepare } from "../../call";
 import { position } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
 import { changed, every } from "../../live";
@@ -37,7 +38,7 @@ export function Tests({ group: { id: group, retention } }: { group: Group }) {
           ),
           Disks: (test) => <Disks opened={here?.find(({ id }) => id === test.name)} node={test.by} />,
           Action: (test) => (
-            <Action label="End test" local run={() => api.cleanupTest({ group, id: test.name })}>
+            <Action label="End test" local call={() => prepare("cleanupTest", { group, id: test.name })}>
               <p>
                 The disks of {test.name} are closed, and all writes to them are discarded. Production is not affected.
               </p>

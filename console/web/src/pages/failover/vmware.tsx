@@ -1,20 +1,23 @@
 // The failback of a server through vCenter, which needs nobody at the VM's console.
 import { api } from "../../api";
+import { prepare } from "../../call";
 import { sentence } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
 import { Action } from "../../ui/action";
 import { Hint, Notice } from "../../ui/notice";
-import { ConfirmClients, Preflight, usePreflight } from "./preflight";
+import { Preflight, usePreflight } from "./preflight";
 
 export function FailBackVM({ group, warn }: { group: Group; warn: (warnings: string[]) => void }) {
-  async function start(fields: FormData) {
-    const { failback, warnings } = await api.startVMFailback({
+  function start(fields: FormData) {
+    const request = {
       group: group.id,
       createVm: fields.has("create"),
       rescueAddress: (fields.get("address") as string).trim(),
+    };
+    return prepare("startVMFailback", request, ({ failback, warnings }) => {
+      if (!failback) throw new Error(warnings[0] ?? "The group is no longer failed over.");
+      warn(warnings);
     });
-    if (!failback) throw new Error(warnings[0] ?? "The group is no longer failed over.");
-    warn(warnings);
   }
   return (
     <Action
@@ -22,7 +25,7 @@ export function FailBackVM({ group, warn }: { group: Group; warn: (warnings: str
       kind="primary"
       name={group.id}
       disabled={!!group.vmFailback?.activity}
-      run={start}
+      call={start}
     >
       <Choices group={group} />
     </Action>
@@ -40,7 +43,6 @@ function Choices({ group }: { group: Group }) {
         This overwrites the VM's disks, including the writes that an unplanned failover lost.
       </p>
       <Preflight of={checks} />
-      <ConfirmClients of={checks} />
       {vm?.gone && (
         <label class="option">
           <input type="checkbox" name="create" required /> {vm.name} was deleted: create it from its recorded hardware

@@ -1,5 +1,6 @@
 // What an operator decides about a run.
 import { api, explain } from "../../api";
+import { prepare } from "../../call";
 import { duration, list, plural, seconds } from "../../format";
 import type { PlanRun, PlanStep } from "../../gen/admin/v1/plan_pb";
 import { href } from "../../router";
@@ -15,12 +16,12 @@ export function Controls({ run }: { run: PlanRun }) {
   return (
     <>
       {next.includes("resume") && (
-        <Action label="Resume" kind="primary" name={stake(run)} run={() => api.resumePlanRun({ id })}>
+        <Action label="Resume" kind="primary" name={stake(run)} call={() => prepare("resumePlanRun", { id })}>
           <p>The steps that failed are retried, and the run continues.</p>
         </Action>
       )}
       {next.includes("cleanup") && (
-        <Action label="Clean up" kind="primary" run={() => api.cleanupPlanRun({ id })}>
+        <Action label="Clean up" kind="primary" call={() => prepare("cleanupPlanRun", { id })}>
           <p>
             The cleanup scripts run, the test disks are closed, and all writes to them are discarded. The record of the
             run is kept.
@@ -31,7 +32,7 @@ export function Controls({ run }: { run: PlanRun }) {
         <Action
           label="Cancel run"
           name={stake(run)}
-          run={(fields) => api.cancelPlanRun({ id, undo: fields.has("undo") })}
+          call={(fields) => prepare("cancelPlanRun", { id, undo: fields.has("undo") })}
         >
           <p>
             {run.kind === "test"
@@ -74,7 +75,11 @@ export function Question({ run, step }: { run: PlanRun; step: PlanStep }) {
 export function Skip({ run, step }: { run: PlanRun; step: PlanStep }) {
   return (
     <div class="row">
-      <Action label="Skip and resume" name={stake(run)} run={() => api.resumePlanRun({ id: run.id, skip: step.key })}>
+      <Action
+        label="Skip and resume"
+        name={stake(run)}
+        call={() => prepare("resumePlanRun", { id: run.id, skip: step.key })}
+      >
         <p>The run continues without step {step.key}, which is recorded as skipped by you.</p>
       </Action>
     </div>

@@ -1,6 +1,7 @@
 // One recovery plan: what it would do, its text, and its runs.
 import { useState } from "preact/hooks";
 import { api } from "../../api";
+import { prepare } from "../../call";
 import { who } from "../../format";
 import type { PlanRun } from "../../gen/admin/v1/plan_pb";
 import { changed, groups } from "../../live";
@@ -36,10 +37,10 @@ export function Plan({ name }: { name: string }) {
         label="Delete"
         title={`Delete the plan ${name}`}
         name={name}
-        run={() => api.deletePlan({ name }).then(() => go("#/plans"))}
+        call={() => prepare("deletePlan", { name }, () => go("#/plans"))}
         command={() => ["plan", "remove", ...operands(name)]}
       >
-        <p>The plan and the records of its runs are deleted. Its groups stay protected.</p>
+        <p>The plan's groups stay protected.</p>
       </Action>
     </>
   );

@@ -1,6 +1,7 @@
 // What a run of a plan would do and how long it would take, what it would lose, and the button that starts it.
 import { useState } from "preact/hooks";
 import { api } from "../../api";
+import { prepare } from "../../call";
 import { duration, plural, seconds } from "../../format";
 import type { PredictedGroup, PredictPlanResponse, RecoveryPlan } from "../../gen/admin/v1/plan_pb";
 import { underAttack } from "../../group";
@@ -9,13 +10,13 @@ import { useLoad } from "../../load";
 import { usePoint } from "../../point";
 import { go, route } from "../../router";
 import { Action } from "../../ui/action";
-import { Checks } from "../../ui/checks";
+import { type Check, Checks } from "../../ui/checks";
 import { Choice } from "../../ui/choice";
 import { Card, Facts } from "../../ui/layout";
-import { Answer, Notice } from "../../ui/notice";
+import { Answer } from "../../ui/notice";
 import { Step } from "../../ui/state";
 import { Time } from "../../ui/time";
-import { Cautions, keepsAttack, Losses } from "../failover/outlook";
+import { keepsAttack } from "../failover/outlook";
 import { SuspectPoints } from "../suspicion";
 import { runAddress } from "./run";
 import { byStage, isGroup, stepTitle } from "./steps";
@@ -63,20 +64,16 @@ export function Start({ plan }: { plan: RecoveryPlan }) {
     [plan.runs[0]?.state, changed.jobs.value, every(10)],
   );
 
-  async function start() {
-    const { run } = await api.startPlan(request());
-    if (run) go(runAddress(run));
-  }
+  const start = () => prepare("startPlan", request(), ({ run }) => run && go(runAddress(run)));
 
-  const outlook = (
+  const checks = prediction.value?.groups.flatMap(({ group, checks: own }) => own.map((c) => ({ ...c, group }))) ?? [];
+  const outlook = (shown: Check[]) => (
     <>
-      {kind === "unplanned" && <Loss names={plan.groups} predicted={prediction.value?.groups ?? []} />}
+      {kind === "unplanned" && <Points of={prediction.value?.groups ?? []} />}
       {prediction.value && (
         <SuspectPoints of={prediction.value.groups.map(({ group, point }) => ({ group, point: point?.point }))} />
       )}
-      <Answer of={prediction}>
-        {(value) => <Checks of={value.groups.flatMap(({ group, checks }) => checks.map((c) => ({ ...c, group })))} />}
-      </Answer>
+      <Answer of={prediction}>{() => <Checks of={shown} />}</Answer>
     </>
   );
   return (
@@ -93,7 +90,7 @@ export function Start({ plan }: { plan: RecoveryPlan }) {
           />
         </label>
       )}
-      {outlook}
+      {outlook(checks)}
       {prediction.value && <Prediction of={prediction.value} />}
       <div class="row end">
         <Action
@@ -101,54 +98,44 @@ export function Start({ plan }: { plan: RecoveryPlan }) {
           label={`Start ${way} run`}
           kind={kind === "unplanned" ? "danger" : "primary"}
           name={kind === "test" ? undefined : name}
-          run={start}
+          call={start}
         >
           <p>{text}</p>
           <p>
             {plural(plan.groups.length, "group")}: <strong>{plan.groups.join(", ")}</strong>
           </p>
-          {outlook}
+          {/* The dialog lists the clients among its consequences. */}
+          {outlook(checks.filter((check) => check.name !== "clients"))}
         </Action>
       </div>
     </Card>
   );
 }
 
-/** How many groups show their loss until the reader asks for all. */
+/** How many groups show their point until the reader asks for all. */
 const few = 4;
 
-/** What the dialog of a single group says, for each group. It does not wait for the prediction. */
-function Loss({ names, predicted }: { names: string[]; predicted: PredictedGroup[] }) {
-  const known = names.flatMap((name) => groups.value?.get(name) ?? []);
-  const points = new Map(predicted.map(({ group, point }) => [group, point]));
-  const items = known.map((group) => {
-    const point = points.get(group.id);
-    return (
-      <div key={group.id}>
-        <b>{group.id}</b>
-        {point && (
-          <>
-            , back to <Time at={point.time} exact />
-          </>
-        )}
-        <Losses group={group} point={point} />
+/** The time to which each group goes back. */
+function Points({ of }: { of: PredictedGroup[] }) {
+  const items = of.flatMap(({ group, point }) =>
+    point ? (
+      <div key={group}>
+        <b>{group}</b>, back to <Time at={point.time} exact />
       </div>
-    );
-  });
+    ) : (
+      []
+    ),
+  );
   return (
-    <>
-      <Notice tone="bad">
-        <strong>What production will lose</strong>
-        {items.slice(0, few)}
-        {items.length > few && (
-          <details>
-            <summary>{plural(items.length - few, "more group")}</summary>
-            {items.slice(few)}
-          </details>
-        )}
-      </Notice>
-      <Cautions groups={known} />
-    </>
+    <div>
+      {items.slice(0, few)}
+      {items.length > few && (
+        <details>
+          <summary>{plural(items.length - few, "more group")}</summary>
+          {items.slice(few)}
+        </details>
+      )}
+    </div>
   );
 }
 

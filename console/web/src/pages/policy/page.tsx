@@ -1,7 +1,9 @@
 // One site policy: its text, what an edit would change, and its versions.
 import { useState } from "preact/hooks";
 import { api } from "../../api";
+import { type Call, prepare, useConsequences } from "../../call";
 import { who } from "../../format";
+import type { Consequence } from "../../gen/admin/v1/consent_pb";
 import type { GetPolicyResponse } from "../../gen/admin/v1/policy_pb";
 import { changed } from "../../live";
 import { useLoad, useSettled } from "../../load";
@@ -10,6 +12,7 @@ import { go, href } from "../../router";
 import { may } from "../../session";
 import { Action } from "../../ui/action";
 import { Equivalent } from "../../ui/command";
+import { Consequences } from "../../ui/consequences";
 import { decode, type Draft, encode, FormOrYAML, Verdict } from "../../ui/editor";
 import { exampleRetention } from "../../ui/form";
 import { Card, Heading, Table } from "../../ui/layout";
@@ -109,7 +112,7 @@ function Delete({ name }: { name: string }) {
       preview={async () => (await api.deletePolicy({ name, dryRun: true })).changes}
       show={(changes) => <Changes of={changes} />}
       name={() => name}
-      run={(_, changes) => api.deletePolicy({ name, shorten: shortens(changes) }).then(() => go("#/site/policies"))}
+      call={(_, changes) => prepare("deletePolicy", { name, shorten: shortens(changes) }, () => go("#/site/policies"))}
       command={() => ["policy", "remove", ...operands(name)]}
       commandNote="If that shortens a retention, it also needs --shorten."
     >
@@ -131,15 +134,19 @@ function Editor({ draft, onClose }: { draft: Draft; onClose: (saved?: string) =>
   const shorten = shortens(changes);
   const replaces = name === draft.name ? draft.version : undefined;
 
-  async function save() {
-    if (!replaces && (await api.listPolicies({})).policies.some((policy) => policy.name === name))
-      throw new Error(`A policy named ${name} already exists. Choose another name, or edit that policy.`);
-    await api.putPolicy({ text: encode(text), replaces, shorten });
-    onClose(name);
+  function save(): Call {
+    const put = prepare("putPolicy", { text: encode(text), replaces, shorten }, () => onClose(name));
+    async function make(shown: Consequence[]) {
+      if (!replaces && (await api.listPolicies({})).policies.some((policy) => policy.name === name))
+        throw new Error(`A policy named ${name} already exists. Choose another name, or edit that policy.`);
+      await put.make(shown);
+    }
+    return { ...put, make };
   }
 
   const label = draft.name && name && name !== draft.name ? "Save as a new policy" : "Save";
   const disabled = !checked || faults.length > 0;
+  const consequences = useConsequences(may("operate") && !disabled ? save() : undefined);
   return (
     <Card title="Definition" actions={<Verdict checked={checked} faults={faults} />}>
       <FormOrYAML label="The policy in YAML" text={text} faults={faults} onInput={setText}>
@@ -151,6 +158,7 @@ function Editor({ draft, onClose }: { draft: Draft; onClose: (saved?: string) =>
         <>
           <h3>What saving changes</h3>
           <Changes of={changes} />
+          <Consequences of={consequences.value ?? []} />
         </>
       )}
       {may("operate") && (
@@ -165,11 +173,11 @@ function Editor({ draft, onClose }: { draft: Draft; onClose: (saved?: string) =>
         </button>
         {may("operate") &&
           (shorten ? (
-            <Action label="Save and shorten retention" kind="danger" name={name} disabled={disabled} run={save}>
+            <Action label="Save and shorten retention" kind="danger" name={name} disabled={disabled} call={save}>
               <Changes of={changes.filter((change) => change.shortens)} />
             </Action>
           ) : (
-            <Action label={label} kind="primary" disabled={disabled} run={save} />
+            <Action label={label} kind="primary" disabled={disabled} call={save} />
           ))}
       </div>
     </Card>

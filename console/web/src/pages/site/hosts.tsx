@@ -1,6 +1,7 @@
 // Who belongs to the site, who wants to, and until when their certificates hold.
 import { useState } from "preact/hooks";
 import { api } from "../../api";
+import { prepare } from "../../call";
 import { silentHosts } from "../../contact";
 import { count, labels, list, parseLabels, plural, roleName, sentence } from "../../format";
 import type { Certificate } from "../../gen/admin/v1/admin_pb";
@@ -94,8 +95,7 @@ function Labels({ host }: { host: Host }) {
     const set = parseLabels(text(fields, "labels"));
     return { set, remove: Object.keys(host.labels).filter((key) => !Object.hasOwn(set, key)) };
   }
-  const label = (fields: FormData, how: { dryRun?: boolean; shorten?: boolean }) =>
-    api.labelHost({ name: host.name, ...edits(fields), ...how });
+  const request = (fields: FormData) => ({ name: host.name, ...edits(fields) });
   function command(fields: FormData) {
     const { set, remove } = edits(fields);
     return ["host", "label", ...operands(host.name, ...pairs(set), ...remove.map((key) => `${key}-`))];
@@ -105,10 +105,10 @@ function Labels({ host }: { host: Host }) {
       label="Edit labels"
       submit="Save labels"
       title={`Labels of ${shown(host)}`}
-      preview={async (fields) => (await label(fields, { dryRun: true })).changes}
+      preview={async (fields) => (await api.labelHost({ ...request(fields), dryRun: true })).changes}
       show={(changes) => <Changes of={changes} />}
       name={(changes) => (shortens(changes) ? shown(host) : undefined)}
-      run={(fields, changes) => label(fields, { shorten: shortens(changes) })}
+      call={(fields, changes) => prepare("labelHost", { ...request(fields), shorten: shortens(changes) })}
       command={command}
       commandNote="If the labels shorten a retention, it also needs --shorten."
     >

@@ -1,5 +1,6 @@
 // Site policies, and where they are not in force.
 import { api } from "../../api";
+import { prepare } from "../../call";
 import { count, labels, plural } from "../../format";
 import type { PolicySetting } from "../../gen/admin/v1/policy_pb";
 import { changed, every } from "../../live";
@@ -10,7 +11,6 @@ import { may } from "../../session";
 import { Action } from "../../ui/action";
 import { Card, Table } from "../../ui/layout";
 import { Answer } from "../../ui/notice";
-import { DeletionWaits } from "../../ui/safeguards";
 import { State } from "../../ui/state";
 import { settingName, settingText } from "../policy/settings";
 
@@ -86,14 +86,10 @@ function Exceptions({ settings }: { settings: PolicySetting[] }) {
               title={`Shorten the retention of ${group}`}
               kind="danger"
               name={group}
-              run={() => api.acceptPolicy({ groups: [group] })}
+              call={() => prepare("acceptPolicy", { groups: [group] })}
               command={() => ["policy", "accept", ...operands(group)]}
             >
-              <p>
-                Recovery points outside the new retention ({wanted ? settingText(key, wanted) : "the default"}) are
-                deleted permanently.
-              </p>
-              <DeletionWaits what="The deletion" />
+              <p>The group gets the policy's retention: {wanted ? settingText(key, wanted) : "the default"}.</p>
             </Action>
           ),
       }}

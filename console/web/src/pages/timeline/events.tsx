@@ -1,12 +1,11 @@
 // What has happened in a range of the past, in words.
 import { useState } from "preact/hooks";
-import { api } from "../../api";
+import { prepare } from "../../call";
 import { count, sentence, who } from "../../format";
 import type { TimelineEvent } from "../../gen/admin/v1/timeline_pb";
 import { Action } from "../../ui/action";
 import { Card, Table } from "../../ui/layout";
 import { Badge, type Tone } from "../../ui/notice";
-import { DeletionWaits } from "../../ui/safeguards";
 import { Time } from "../../ui/time";
 
 export const lanes = ["Bookmarks", "Checks", "Pins and holds", "Failovers", "Archive"] as const;
@@ -76,11 +75,10 @@ export function Events({
                 {e.point}
               </button>
               {e.kind === "pin" && (
-                <Action label="Unpin" run={() => api.unpinPoint({ group, name: e.name })}>
+                <Action label="Unpin" call={() => prepare("unpinPoint", { group, name: e.name })}>
                   <p>
-                    Without the pin {e.name}, recovery point {e.point} may be pruned.
+                    The pin {e.name} no longer keeps recovery point {e.point}.
                   </p>
-                  <DeletionWaits what="The release of the point" />
                 </Action>
               )}
             </div>

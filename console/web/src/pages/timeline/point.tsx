@@ -1,6 +1,7 @@
 // The chosen point, and what can be done with it.
 import { useState } from "preact/hooks";
 import { api } from "../../api";
+import { prepare } from "../../call";
 import { now } from "../../clock";
 import { bytes, dateTime, plural, sentence } from "../../format";
 import type { ResolvePointResponse } from "../../gen/admin/v1/timeline_pb";
@@ -107,7 +108,7 @@ export function Point({ group, at, point, wanted, choose }: Props) {
         <Action
           label="Pin"
           disabled={stale}
-          run={(fields) => api.pinPoint({ ...request, name: fields.get("name") as string })}
+          call={(fields) => prepare("pinPoint", { ...request, name: fields.get("name") as string })}
         >
           {state}
           <p>The recovery point is kept until you unpin it.</p>
