@@ -59,11 +59,12 @@ func (b *bucketFlags) config() (c archive.Config, err error) {
 // bucketCommand is what the commands share that read an archive without a site.
 type bucketCommand struct {
 	*app
-	flags    bucketFlags
-	key, at  string
-	retryFor string // empty if the command lacks the flag
-	bucket   *archive.Bucket
-	id       secret.Identity
+	flags     bucketFlags
+	key, at   string
+	atOmitted bool   // the user has not chosen a point
+	retryFor  string // empty if the command lacks the flag
+	bucket    *archive.Bucket
+	id        secret.Identity
 }
 
 // define adds the shared flags to c, and makes it call run with the bucket and the key.
@@ -71,6 +72,7 @@ func (b *bucketCommand) define(c *cobra.Command, run func(c *cobra.Command, args
 	b.flags.add(c.Flags())
 	c.Flags().StringVar(&b.key, "key", "", "`FILE` with the site's recovery key; - means standard input")
 	c.RunE = b.runE(func(c *cobra.Command, args []string) error {
+		b.atOmitted = !c.Flags().Changed("at")
 		if b.key == "" {
 			return usage(c, "save the site's recovery key in a file, and name that file with --key", "--key is missing")
 		}
@@ -137,6 +139,17 @@ func (b *bucketCommand) list(ctx context.Context, group string) ([]recovery.Poin
 		err = &redoubt.Error{Op: "find archived points of", Object: group, Err: redoubt.ErrNotFound, Hint: "to list all groups, name none with redoubt archive points"}
 	}
 	return points, err
+}
+
+// chooseForProduction is choose for disks that will be put to use. It does not fall back on the newest
+// point if ransomware may have encrypted that.
+func (b *bucketCommand) chooseForProduction(ctx context.Context, group string) (recovery.Point, error) {
+	p, err := b.choose(ctx, group)
+	if err == nil && b.atOmitted && p.Suspect {
+		err = &redoubt.Error{Op: "choose a point of", Object: group, Err: fmt.Errorf("the newest archived point is suspect, so --at is required: %w", redoubt.ErrState),
+			Hint: "add --at latest-clean for the newest point from before the attack, or --at latest to use this one anyway"}
+	}
+	return p, err
 }
 
 // choose returns the point of a group that --at selects.

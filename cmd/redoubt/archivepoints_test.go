@@ -44,3 +44,34 @@ func TestVerifyAcceptsAnIntactCopy(t *testing.T) {
 		t.Errorf("a copy that expires earlier hides the damage: %v", err)
 	}
 }
+
+func TestRestoreOfASuspectPointNeedsAt(t *testing.T) {
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	dir := t.TempDir()
+	check(os.CopyFS(dir, os.DirFS("../../internal/archive/testdata/released")))
+	id, err := readKey(&cobra.Command{}, dir+"/recovery-key.txt")
+	check(err)
+	bucket, err := archive.Connect(archive.Config{URL: dir})
+	check(err)
+	defer bucket.Close()
+	points, err := recovery.List(t.Context(), bucket, id, "")
+	check(err)
+	group := points[0].Group
+	check(points[0].Archive.UpdateMarks(t.Context(), group, func(p *archive.Point) { p.Suspect = true }))
+	restore := func(more ...string) error {
+		c := archiveRestoreCommand(&app{out: io.Discard, err: io.Discard})
+		c.SetOut(io.Discard)
+		c.SetErr(io.Discard)
+		c.SetArgs(append([]string{string(group), "--to", t.TempDir(), "--bucket", dir, "--key", dir + "/recovery-key.txt", "--hash", "none"}, more...))
+		return c.ExecuteContext(t.Context())
+	}
+	if err := restore(); !errors.Is(err, redoubt.ErrState) {
+		t.Errorf("without --at: %v", err)
+	}
+	check(restore("--at", "latest"))
+}

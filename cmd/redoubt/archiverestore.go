@@ -26,7 +26,7 @@ func archiveRestoreCommand(a *app) *cobra.Command {
 		Use: "restore GROUP", Short: "restore the disks of an archived point and a VM's definition, without a site", Args: args("GROUP"),
 		Long: `Writes each disk to DIR/DISK.img, and a VM's definition, firmware variables and TPM state to DIR/machine.
 Every block is checked against its hash, and an image gets its name only when it is complete. Images and devices
-are then read back and compared, unless --hash is none.
+are then read back and compared, unless --hash is none. If the newest point is suspect, --at is required.
 
 After an interruption, repeat the command: it checks what was written, and downloads only the rest.`,
 		Example: "  redoubt archive restore shop --to restored --bucket https://s3.example.org/vault --key recovery.key",
@@ -47,7 +47,7 @@ After an interruption, repeat the command: it checks what was written, and downl
 		if o.Dir == "" {
 			return usage(c, "name a directory with --to", "--to is missing")
 		}
-		p, err := b.choose(c.Context(), args[0])
+		p, err := b.chooseForProduction(c.Context(), args[0])
 		if err != nil {
 			return err
 		}
@@ -133,7 +133,7 @@ Those writes are stored unencrypted, and are DISCARDED when the command ends; to
 		if err != nil {
 			return err
 		}
-		p, err := b.choose(c.Context(), args[0])
+		p, err := b.chooseForProduction(c.Context(), args[0])
 		if err != nil {
 			return err
 		}
