@@ -57,7 +57,7 @@ func (t *tour) receipt(ctx context.Context) error {
 	r := &adminv1.GetLossReceiptResponse{}
 	_, err := t.site.Wait(ctx, t.prod, patience, "the complete loss receipt", func(*adminv1.GetStatusResponse, *adminv1.Group) error {
 		r.Reset()
-		if err := t.site.Call(ctx, t.site.Source, r, "failover", "receipt", group, "--max", "100000"); err != nil {
+		if err := t.site.Call(ctx, t.site.Source, r, "failover", "receipt", group, "--own", "--max", "100000"); err != nil {
 			return err
 		}
 		if !r.Receipt.GetComplete() {

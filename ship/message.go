@@ -173,6 +173,8 @@ type Welcome struct {
 	Pieces bool `json:"pieces,omitempty"`
 	// SharedLink says that the source ships no faster than its share of its site's limit.
 	SharedLink bool `json:"shared_link,omitempty"`
+	// Thaws says that the node labels a bookmark as application-consistent when its confirmation arrives.
+	Thaws bool `json:"thaws,omitempty"`
 	// Seeding says, with Lost, that nothing is amiss: a seed is being imported.
 	Seeding bool `json:"seeding,omitempty"`
 	// Sealed says that the receiver takes deliveries, and Run which is the lowest that counts.

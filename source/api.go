@@ -92,7 +92,11 @@ func (g *Group) TLSClients() (names []string) {
 
 // Bookmark names the present position and returns it, once it is durable here.
 func (g *Group) Bookmark(ctx context.Context, name string, kind BookmarkKind) (Bookmarked, error) {
-	return g.bookmarks.add(ctx, name, kind)
+	b, err := g.bookmarks.add(ctx, name, kind)
+	if err == nil {
+		err = g.rememberBookmark(redoubt.Bookmark{Name: name}, b.Position)
+	}
+	return b, err
 }
 
 // Bookmarks returns the counters.

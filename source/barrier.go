@@ -140,6 +140,9 @@ func (ba *jointMarks) release(ctx context.Context, set redoubt.SetID) (Released,
 	if doubt := r.Hooks.Doubt(); err == nil && doubt != nil { // all bookmarks of a set have the same consistency
 		err = barrierError(b.mark.Name, doubt, redoubt.Hint(doubt))
 	}
+	if err == nil {
+		err = ba.rememberBookmark(b.mark, b.at)
+	}
 	ba.bookmarks.count(&Bookmarked{Position: b.at, Time: b.when, App: b.mark.App, Hooks: r.Hooks}, err)
 	return r, err
 }

@@ -62,7 +62,7 @@ type bookmarks struct {
 	counts Bookmarks // without FrozenSince; guarded by mu
 }
 
-// add does Group.Bookmark.
+// add places a bookmark of the given kind.
 func (bm *bookmarks) add(ctx context.Context, name string, kind BookmarkKind) (Bookmarked, error) {
 	if err := redoubt.ValidName("bookmark", name); err != nil {
 		return Bookmarked{}, err
@@ -140,18 +140,35 @@ func (bm *bookmarks) place(ctx context.Context, b redoubt.Bookmark, ready func()
 	return Bookmarked{Position: redoubt.Position{Epoch: bm.journal.Epoch(), LSN: w.LSN}, Time: w.When(), App: b.App}, nil
 }
 
-// correctionTimeout bounds the wait for room in the journal.
-const correctionTimeout = time.Minute
+// siteIgnoresConfirmations reports whether the secondary site is known to run version 0.6.0.
+func (bm *bookmarks) siteIgnoresConfirmations() bool {
+	w := bm.contact.heard().welcome
+	return w != nil && w.Jobs && !w.Thaws // Jobs marks a node's full answer.
+}
 
-// correct records that the bookmark at p is only crash-consistent, even if ctx has ended.
-func (bm *bookmarks) correct(ctx context.Context, p redoubt.Position) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), correctionTimeout)
+// thawRecordTimeout bounds the wait for room in the journal.
+const thawRecordTimeout = time.Minute
+
+// recordThaw gives a bookmark the label that its thaw has earned, even if ctx has ended.
+// timeline/thaw.go describes the records.
+func (bm *bookmarks) recordThaw(ctx context.Context, name string, b Bookmarked) (Bookmarked, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), thawRecordTimeout)
 	defer cancel()
-	if _, err := bm.place(ctx, redoubt.Bookmark{Name: timeline.CorrectionName(p.LSN)}, nil); err != nil {
-		return &redoubt.Error{Op: "record the failed thaw of the bookmark at", Object: p.String(), Err: err,
-			Hint: "the bookmark is only crash-consistent, although it may be listed as application-consistent; create it again"}
+	labelled := b.App
+	b.Why = b.Hooks.Doubt()
+	switch {
+	case b.Why == nil && !labelled:
+		if b.Why = bm.mayMark(name); b.Why == nil {
+			_, b.Why = bm.place(ctx, redoubt.Bookmark{Name: timeline.ConfirmationName(b.Position.LSN)}, nil)
+		}
+	case b.Why != nil && labelled:
+		if _, err := bm.place(ctx, redoubt.Bookmark{Name: timeline.CorrectionName(b.Position.LSN)}, nil); err != nil {
+			return b, &redoubt.Error{Op: "record the failed thaw of the bookmark at", Object: b.Position.String(), Err: err,
+				Hint: "the bookmark is only crash-consistent, although it may be listed as application-consistent; create it again"}
+		}
 	}
-	return nil
+	b.App = b.Why == nil
+	return b, nil
 }
 
 func (bm *bookmarks) count(b *Bookmarked, err error) {

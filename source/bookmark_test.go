@@ -14,6 +14,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/hook"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 func TestBookmarkKinds(t *testing.T) {
@@ -57,7 +58,7 @@ func TestBookmarkKinds(t *testing.T) {
 	if err != nil || !b.App || b.Why != nil || len(b.Hooks.Steps) != 2 || b.Hooks.Frozen <= 0 {
 		t.Errorf("%+v, %v", b, err)
 	}
-	if got := last(); got != (redoubt.Bookmark{Name: "good", App: true}) || b.Position != g.journal.Head() || g.journal.Durable() < b.Position.LSN {
+	if got := last(); got != (redoubt.Bookmark{Name: timeline.ConfirmationName(b.Position.LSN)}) || g.journal.Durable() != b.Position.LSN+1 {
 		t.Errorf("the journal has %+v at %v", got, g.journal.Head())
 	}
 	script("echo sorry; exit 1")

@@ -42,6 +42,9 @@ type core struct {
 	watchMu sync.Mutex // guards watches, and is held while the settings are replaced
 	watches map[*settingWatch]bool
 
+	recentMu      sync.Mutex    // held while the list of recent bookmarks is replaced
+	recentChanges atomic.Uint64 // see Group.BookmarkChanges
+
 	lodger Tenant // see tenant
 	kind   kind
 	traits // of the kind

@@ -102,13 +102,13 @@ func (k *servedKind) mark(ctx context.Context, b redoubt.Bookmark) (out Bookmark
 		return Bookmarked{Hooks: hooks}, err
 	}
 	defer z.Thaw() // also if what follows panics
+	b.App = bm.siteIgnoresConfirmations()
 	out, err = bm.place(ctx, b, z.Check)
 	out.Hooks = z.Thaw()
-	if doubt := out.Hooks.Doubt(); err == nil && doubt != nil {
-		out.App, out.Why = false, doubt
-		err = bm.correct(ctx, out.Position)
+	if err != nil {
+		return out, err
 	}
-	return out, err
+	return bm.recordThaw(ctx, b.Name, out)
 }
 
 func (k *servedKind) compare(a *attempt) (time.Duration, error) {

@@ -69,6 +69,8 @@ func (m writer) takeOver(w ship.Welcome) error {
 		if err := m.secondary().Ack(head); err != nil {
 			return err
 		}
+	} else if err := m.carryBookmarksOver(w.Lineage); err != nil { // Production must not depend on it.
+		m.log.Warn("cannot update the list of recent bookmarks; until they are replicated, their names may select older ones", "err", err)
 	}
 	if err := m.authority.saveRole(r); err != nil {
 		return err

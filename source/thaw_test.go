@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/testkit/simulator/memnet"
+	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
@@ -61,6 +62,20 @@ func checkLabels(t *testing.T, g *Group, guest *windowsGuest) {
 	}
 }
 
+// labelledBeforeThaw reports whether any bookmark in the journal carries the label in its own record.
+func labelledBeforeThaw(t *testing.T, g *Group) (labelled bool) {
+	t.Helper()
+	err := g.journal.Replay(g.journal.Tail(), func(w *redoubt.Write) error {
+		m, _ := redoubt.ParseBookmark(w.Data)
+		labelled = labelled || w.Kind == redoubt.KindBookmark && m.App
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return labelled
+}
+
 func TestFailedThawOfServedDisks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg, guest := nbdConfig(t, ""), &windowsGuest{}
@@ -70,6 +85,14 @@ func TestFailedThawOfServedDisks(t *testing.T) {
 		h, g := openOne(t, cfg)
 		defer h.Close()
 		checkLabels(t, g, guest)
+		if labelledBeforeThaw(t, g) {
+			t.Error("a host that dies during the thaw would leave an application-consistent bookmark")
+		}
+		g.contact.keepWelcome(ship.Welcome{Jobs: true}) // of version 0.6.0
+		checkLabels(t, g, guest)
+		if !labelledBeforeThaw(t, g) {
+			t.Error("a site that ignores confirmations gets no application-consistent bookmark")
+		}
 
 		m := redoubt.Bookmark{Name: "set", Set: redoubt.SetID{1}}
 		_, err := g.BarrierFreeze(t.Context(), m)

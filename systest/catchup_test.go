@@ -255,7 +255,7 @@ func TestFailoverDuringCatchUp(t *testing.T) {
 	f.link(lan.Way{})
 	f.fenced()
 	receipt := &adminv1.GetLossReceiptResponse{}
-	f.must(f.site.Call(f.ctx, f.site.Source, receipt, "failover", "receipt", groupName))
+	f.must(f.site.Call(f.ctx, f.site.Source, receipt, "failover", "receipt", groupName, "--own"))
 	f.honest(receipt.Receipt, last)
 	f.must(f.site.Call(f.ctx, at, nil, "failover", "cancel", groupName))
 	f.writable(3)

@@ -253,7 +253,7 @@ func (b *bed) reverse(prod *site.Node) (fork redoubt.Position, differs uint64) {
 	_, g, err := b.site.Status(b.ctx, b.site.Source)
 	b.must(err)
 	receipt := &adminv1.GetLossReceiptResponse{}
-	b.must(b.site.Call(b.ctx, b.site.Source, receipt, "failover", "receipt", groupName))
+	b.must(b.site.Call(b.ctx, b.site.Source, receipt, "failover", "receipt", groupName, "--own"))
 	if _, err := b.model.Anchor(1, redoubt.LSN(receipt.Receipt.OldHead.Lsn)); err != nil {
 		b.Fatalf("old head %v, now %v: %v", receipt.Receipt.OldHead, g.Head, err)
 	}
@@ -283,7 +283,7 @@ func (b *bed) receipt(fork redoubt.Position, n uint64) {
 	b.Helper()
 	b.wait(b.site.Source, "the receipt", func(*adminv1.GetStatusResponse, *adminv1.Group) error {
 		r := &adminv1.GetLossReceiptResponse{}
-		if err := b.site.Call(b.ctx, b.site.Source, r, "failover", "receipt", groupName); err != nil {
+		if err := b.site.Call(b.ctx, b.site.Source, r, "failover", "receipt", groupName, "--own"); err != nil {
 			return err
 		}
 		got := r.Receipt

@@ -41,7 +41,7 @@ func (c *cycle) wholeReceipt(n *site.Node) *adminv1.LossReceipt {
 	r := &adminv1.GetLossReceiptResponse{}
 	c.wait(n, "the complete receipt", func(*adminv1.GetStatusResponse, *adminv1.Group) error {
 		r.Reset()
-		if err := c.site.Call(c.ctx, n, r, "failover", "receipt", groupName, "--max", "100000"); err != nil {
+		if err := c.site.Call(c.ctx, n, r, "failover", "receipt", groupName, "--own", "--max", "100000"); err != nil {
 			return err
 		}
 		if !r.Receipt.GetComplete() {

@@ -113,5 +113,5 @@ func TestWayBackToAJournalThatLooksEqual(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(b.groupDir(), "branches", fmt.Sprintf("1-after-%d", fork.LSN))); err != nil {
 		t.Errorf("what was written on the new host is not kept: %v", err)
 	}
-	b.refusal(b.site.Source, "no longer exists", "failover", "receipt", groupName)
+	b.refusal(b.site.Source, "no longer exists", "failover", "receipt", groupName, "--own")
 }

@@ -1,12 +1,16 @@
 package target
 
 import (
+	"context"
+	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
+	"github.com/redoubt-dr/redoubt/target/history"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
@@ -97,4 +101,53 @@ func TestBookmarksByNameAndKind(t *testing.T) {
 	f.synced()
 	f.resolves(timeline.PointSpec{App: true}, 0)
 	f.resolves(timeline.PointSpec{Bookmark: "a"}, 0)
+}
+
+func TestANameMeansTheNewestBookmarkOnTheHost(t *testing.T) {
+	c := &clock{}
+	c.set(day1())
+	f := newFeed(t, newSiteAt(t, 1, c.now), c, seeded.Rand(t))
+	f.baseline()
+	f.burst(2, time.Second, markOf(redoubt.Bookmark{Name: "deploy"}))
+	older := f.position(redoubt.LSN(len(f.all)))
+	f.burst(2, time.Second)
+	unnamed := f.position(redoubt.LSN(len(f.all)))
+	pending := f.position(unnamed.LSN + 100)
+
+	h, node := f.owner.store.History(), f.owner.node
+	g, _ := node.Catalog().Group(f.group)
+	for _, test := range []struct {
+		name            string
+		newest          timeline.HostBookmark
+		silent, refused bool
+	}{
+		{name: "it has arrived", newest: timeline.HostBookmark{Position: older}},
+		{name: "it was dropped in an overflow", newest: timeline.HostBookmark{Position: unnamed}, refused: true},
+		{name: "its set failed", newest: timeline.HostBookmark{Position: pending, Set: redoubt.SetID{1}.String()}},
+		{name: "a dead host had reported it", newest: timeline.HostBookmark{Position: pending}, silent: true, refused: true},
+		{name: "a dead host had reported no newer one", newest: timeline.HostBookmark{Position: older}, silent: true},
+	} {
+		test.newest.Name = "deploy"
+		list := timeline.HostBookmarks{{Name: "deploy", Position: older}}.With(test.newest)
+		h.SetAskHost(func(context.Context, *catalog.Group) (timeline.HostBookmarks, error) {
+			if test.silent {
+				return nil, redoubt.ErrUnavailable
+			}
+			return list, nil
+		})
+		if test.silent {
+			report := history.BookmarkReport{Group: g.ID, UUID: g.UUID, Bookmarks: list}
+			_, err := report.Documents(node.Catalog(), "another-host")
+			isErr(t, err, redoubt.ErrDenied)
+			noErr(t, node.Amend(t.Context(), func(c *catalog.Catalog) ([]catalog.Document, error) { return report.Documents(c, g.Source) }))
+		}
+		found, err := h.Find(t.Context(), f.group, timeline.PointSpec{Bookmark: "deploy"})
+		if test.refused {
+			if !errors.Is(err, history.ErrNewerBookmark) || !strings.Contains(redoubt.Hint(err), older.String()) {
+				t.Errorf("%s: got %+v, %v; want a refusal that names %s", test.name, found, err, older)
+			}
+		} else if err != nil || found.Position != older || len(found.Warnings) > 0 != test.silent {
+			t.Errorf("%s: got %+v, %v", test.name, found, err)
+		}
+	}
 }

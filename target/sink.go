@@ -220,7 +220,7 @@ func (s *sink) welcome(g *catalog.Group) ship.Welcome {
 	w.Disks, w.NextDisk = g.Disks, s.catalog.NextDisk(g.ID)
 	w.FirstEpoch = s.firstEpoch(*g)
 	w.Cuts = s.catalog.OnlyCuts(g.ID, g.Epoch)
-	w.SharedLink = s.ingest.sharesLink(g.Source)
+	w.SharedLink, w.Thaws = s.ingest.sharesLink(g.Source), true
 	for _, n := range s.catalog.Nodes() {
 		if w.Nodes = append(w.Nodes, string(n.ID)); n.ID == g.Owner {
 			w.OwnerAddr = n.Addr

@@ -23,17 +23,20 @@ func (bs Bookmarks) Find(p redoubt.Position) (int, bool) {
 }
 
 // In returns the bookmarks of the stretch that match, the newest first, at most
-// limit of them. Finding the stretch takes O(log n). One that has a correction is
-// returned as crash-consistent.
+// limit of them. Finding the stretch takes O(log n). Their labels are those that their thaws
+// have left them, and confirmations are left out.
 func (bs Bookmarks) In(st redoubt.Stretch, limit int, match func(*Bookmark) bool) (out []Bookmark) {
 	for i, _ := bs.Find(redoubt.Position{Epoch: st.Epoch, LSN: st.To + 1}); i > 0 && len(out) < limit; i-- {
 		b := &bs[i-1]
 		if b.Position.Epoch != st.Epoch || b.Position.LSN <= st.From {
 			break
 		}
-		if bs.correction(i-1) != nil {
+		if b.isConfirmation() {
+			continue
+		}
+		if bs.thawRecord(i-1) != nil {
 			b = new(*b)
-			b.App = false
+			b.App = !b.App
 		}
 		if match(b) {
 			out = append(out, *b)

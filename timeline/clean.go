@@ -36,7 +36,7 @@ func (t *Timeline) latestClean(base redoubt.Position, path []redoubt.Stretch, w 
 	p, err := t.latest(s.Clean, t.Line(t.Lineage.Path(s.Clean), w))
 	if err != nil {
 		err = t.none("latest-clean", fmt.Errorf("cannot find a recovery point from before the suspected encryption, at or before %s: %w", s.Clean, err),
-			"choose a point yourself, or close the suspicion; run redoubt suspicion list "+string(t.Group))
+			"choose a point yourself, or dismiss the suspicion if it is a false alarm; run redoubt suspicion list "+string(t.Group))
 	}
 	return p, err
 }

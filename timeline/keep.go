@@ -67,7 +67,7 @@ func (t *Timeline) keep(p Policy, now int64, w Times, u unsettled) (map[redoubt.
 	if err := t.keepOverlayMarks(keep, now-int64(p.Every), w, u); err != nil {
 		return nil, err
 	}
-	if err := t.keepCorrections(keep, now-int64(p.Every), w, u); err != nil {
+	if err := t.keepThawRecords(keep, now-int64(p.Every), w, u); err != nil {
 		return nil, err
 	}
 	for e := range keep {

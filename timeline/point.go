@@ -23,7 +23,7 @@ type PointSpec struct {
 	// Crash says that the latest point is wanted although it is only
 	// crash-consistent. It changes nothing but the text.
 	Crash bool
-	// Clean asks for the newest point from before any open suspicion of mass encryption.
+	// Clean asks for the newest point from before any suspicion of mass encryption that was not dismissed.
 	Clean bool
 }
 

@@ -19,8 +19,8 @@ type Timeline struct {
 	Pins      []Pin
 	Marks     []Mark     // bookmarks below the horizons
 	Lock      []LockTier // of the group's retention lock
-	// Suspicions are the group's open suspicions of mass encryption. The caller must set this field
-	// before it resolves a PointSpec with Clean; nothing else reads it.
+	// Suspicions are the group's suspicions of mass encryption that were not dismissed. The caller must
+	// set this field before it resolves a PointSpec with Clean; nothing else reads it.
 	Suspicions []Suspicion
 	// Production is the point over which production at the secondary lies; zero: it
 	// is at the primary.

@@ -5601,6 +5601,7 @@ func (x *HoldPointRequest) GetUntil() *timestamppb.Timestamp {
 type HoldPointResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pin           *Pin                   `protobuf:"bytes,1,opt,name=pin,proto3" json:"pin,omitempty"`
+	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5638,6 +5639,13 @@ func (*HoldPointResponse) Descriptor() ([]byte, []int) {
 func (x *HoldPointResponse) GetPin() *Pin {
 	if x != nil {
 		return x.Pin
+	}
+	return nil
+}
+
+func (x *HoldPointResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -9073,6 +9081,7 @@ type GetLossReceiptRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	MaxWrites     uint32                 `protobuf:"varint,2,opt,name=max_writes,json=maxWrites,proto3" json:"max_writes,omitempty"` // 0: 1000; at most 100000
+	Own           bool                   `protobuf:"varint,3,opt,name=own,proto3" json:"own,omitempty"`                              // a host answers from its journal, without asking a node
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9121,9 +9130,17 @@ func (x *GetLossReceiptRequest) GetMaxWrites() uint32 {
 	return 0
 }
 
+func (x *GetLossReceiptRequest) GetOwn() bool {
+	if x != nil {
+		return x.Own
+	}
+	return false
+}
+
 type GetLossReceiptResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Receipt       *LossReceipt           `protobuf:"bytes,1,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"` // that a host got no answer from a node
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9161,6 +9178,13 @@ func (*GetLossReceiptResponse) Descriptor() ([]byte, []int) {
 func (x *GetLossReceiptResponse) GetReceipt() *LossReceipt {
 	if x != nil {
 		return x.Receipt
+	}
+	return nil
+}
+
+func (x *GetLossReceiptResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -10221,9 +10245,10 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x121\n" +
 	"\x05point\x18\x03 \x01(\v2\x1b.redoubt.admin.v1.PointSpecR\x05point\x120\n" +
-	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"<\n" +
+	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"X\n" +
 	"\x11HoldPointResponse\x12'\n" +
-	"\x03pin\x18\x01 \x01(\v2\x15.redoubt.admin.v1.PinR\x03pin\")\n" +
+	"\x03pin\x18\x01 \x01(\v2\x15.redoubt.admin.v1.PinR\x03pin\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\")\n" +
 	"\x11AcceptLossRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"0\n" +
 	"\x12AcceptLossResponse\x12\x1a\n" +
@@ -10496,13 +10521,15 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"acceptLoss\x12#\n" +
 	"\rlose_segments\x18\x04 \x01(\x04R\floseSegments\"G\n" +
 	"\x12RemoveNodeResponse\x121\n" +
-	"\x04node\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.ClusterNodeR\x04node\"L\n" +
+	"\x04node\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.ClusterNodeR\x04node\"^\n" +
 	"\x15GetLossReceiptRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1d\n" +
 	"\n" +
-	"max_writes\x18\x02 \x01(\rR\tmaxWrites\"Q\n" +
+	"max_writes\x18\x02 \x01(\rR\tmaxWrites\x12\x10\n" +
+	"\x03own\x18\x03 \x01(\bR\x03own\"m\n" +
 	"\x16GetLossReceiptResponse\x127\n" +
-	"\areceipt\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.LossReceiptR\areceipt\"\x9e\t\n" +
+	"\areceipt\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.LossReceiptR\areceipt\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\x9e\t\n" +
 	"\vLossReceipt\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\x12.\n" +

@@ -231,9 +231,12 @@ func (x *Bookmark) GetSet() string {
 }
 
 type ListBookmarksRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Limit         uint32                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"` // 0: 20; at most 10000
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Limit uint32                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"` // 0: 20; at most 10000
+	// Ask the group's host for the bookmarks that it remembers, whether or not they are replicated.
+	// The answer has only their names, positions and sets, and ignores limit.
+	AtHost        bool `protobuf:"varint,3,opt,name=at_host,json=atHost,proto3" json:"at_host,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -280,6 +283,13 @@ func (x *ListBookmarksRequest) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *ListBookmarksRequest) GetAtHost() bool {
+	if x != nil {
+		return x.AtHost
+	}
+	return false
 }
 
 type ListBookmarksResponse struct {
@@ -467,10 +477,11 @@ const file_admin_v1_bookmark_proto_rawDesc = "" +
 	"\x03lsn\x18\x03 \x01(\x04R\x03lsn\x12.\n" +
 	"\x04time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12%\n" +
 	"\x0eapp_consistent\x18\x05 \x01(\bR\rappConsistent\x12\x10\n" +
-	"\x03set\x18\x06 \x01(\tR\x03set\"B\n" +
+	"\x03set\x18\x06 \x01(\tR\x03set\"[\n" +
 	"\x14ListBookmarksRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\rR\x05limit\"\x8c\x01\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x17\n" +
+	"\aat_host\x18\x03 \x01(\bR\x06atHost\"\x8c\x01\n" +
 	"\x15ListBookmarksResponse\x128\n" +
 	"\tbookmarks\x18\x01 \x03(\v2\x1a.redoubt.admin.v1.BookmarkR\tbookmarks\x12\x1c\n" +
 	"\ttruncated\x18\x02 \x01(\bR\ttruncated\x12\x1b\n" +

@@ -16,16 +16,20 @@ import (
 
 func receiptCommand(a *app) *cobra.Command {
 	var maxWrites uint32
+	var own bool
 	c := &cobra.Command{
 		Use: "receipt GROUP", Short: "list the writes that the last unplanned failover lost", Args: args("GROUP"),
 		Long: `Until the old host is reachable again, the receipt is incomplete and shows only the losses known to the
-secondary site. Afterwards it lists every lost write with its LSN, time, disk, offset and length.`,
+secondary site. Afterwards it lists every lost write with its LSN, time, disk, offset and length.
+
+A host asks a node for the receipt. If none answers, it prints its own list with a warning.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			return askAndShow(c.Context(), a, (*admin.Client).GetLossReceipt, &adminv1.GetLossReceiptRequest{Group: args[0], MaxWrites: maxWrites},
+			return askAndShow(c.Context(), a, (*admin.Client).GetLossReceipt, &adminv1.GetLossReceiptRequest{Group: args[0], MaxWrites: maxWrites, Own: own},
 				func(w io.Writer, r *adminv1.GetLossReceiptResponse) { printReceipt(w, r.GetReceipt(), maxWrites) })
 		}),
 	}
 	c.Flags().Uint32Var(&maxWrites, "max", defaultListedWrites, "maximum number of lost writes to list (at most 100000)")
+	c.Flags().BoolVar(&own, "own", false, "on a host, list only what its own journal has, without asking a node")
 	return c
 }
 

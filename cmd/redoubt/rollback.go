@@ -71,7 +71,7 @@ func (a *app) newRollback(ctx context.Context, group string, at *adminv1.PointSp
 	}
 	latest, _ := query(ctx, a, a.timeout, (*admin.Client).ResolvePoint, &adminv1.ResolvePointRequest{Group: group, BeforeFailover: true}) // It may be unreadable.
 	if at.LatestClean && latest.GetPoint() == r.point.Point {
-		return nil, &redoubt.Error{Op: opRollback, Object: group, Err: fmt.Errorf("no open suspicion concerns the latest recovery point, so latest-clean would undo nothing: %w", redoubt.ErrState),
+		return nil, &redoubt.Error{Op: opRollback, Object: group, Err: fmt.Errorf("no suspicion concerns the latest recovery point, so latest-clean would undo nothing: %w", redoubt.ErrState),
 			Hint: "give the point's position, also to finish an interrupted rollback; redoubt suspicion list " + group + " shows the clean points"}
 	}
 	r.at, err = admin.ParsePoint(r.point.Point)

@@ -19,7 +19,7 @@ func suspicionCommand(a *app) *cobra.Command {
 		closeSuspicionCommand(a, true, "dismiss", "close a suspicion as a false alarm, and release its clean point",
 			"The alert ends, and the pin of the clean point is removed. For 90 days, the group needs twice as much\nevidence as this suspicion had before it gets another."),
 		closeSuspicionCommand(a, false, "resolve", "close a suspicion after you have dealt with the attack",
-			"The alert ends, and --at latest-clean no longer stops before this suspicion. Its clean point stays pinned\nuntil the pin expires."))
+			"The alert ends. The clean point stays pinned, and --at latest-clean still selects it until a rollback or\nfailover has left the suspicious writes behind, or the suspicion is dismissed."))
 }
 
 func suspicionListCommand(a *app) *cobra.Command {

@@ -164,6 +164,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 		undo.add(inBackground(n.fence.Run))
 		undo.add(inBackground(n.shares.Run))
 		undo.add(inBackground(n.shares.FollowSite))
+		undo.add(inBackground(func(ctx context.Context) { svc.ReportBookmarks(ctx, site) }))
 	}
 	undo.add(exchangeReports(n, svc, src, tgt))
 	undo.add(keepEventLog(n, svc, tgt))

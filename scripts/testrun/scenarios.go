@@ -7,6 +7,7 @@ var scenarios = []*group{
 		name: "Basic scenarios",
 		tier: system,
 		tests: map[string]string{"systest": `TestAnyPointIsTheModels TestAnyTargetKilled TestASecondPersonMustApprove TestBadNBDClients TestBookmarksAndChecks
+			TestAHostAsksANodeForItsLossReceipt TestAReusedNameNeverSelectsTheOlderBookmark
 			TestBranchAfterOverflow TestDeletionsWaitAndCanBeUndone TestDiskGrows TestDisksComeAndGo TestDoctor
 			TestEveryCallIsTriedAgainstALock TestExportToFile TestFailbackIsProven TestFilesComeBackToTheHost
 			TestHealthWithoutAMajority TestHostHealsTheHistory TestLeaseEnds TestMarkerIsInNoFileOfANode TestNodesComeAndGo

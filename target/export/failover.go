@@ -52,7 +52,7 @@ func (fo *failovers) Change(ctx context.Context, id redoubt.GroupID, at timeline
 	}
 	if g.Moved() && fo.o.Store.History().MeansLatest(&g, at) { // A repeated command must not replace running production.
 		return nil, refused("change the recovery point of group", g, "the failover is committed, so name the point with --at, as a time, a bookmark or EPOCH:LSN; "+
-			"latest-clean works only while a suspicion of the current history is open")
+			"latest-clean works only while the current history has suspicious writes")
 	}
 	// Until the commit, times and bookmarks refer to the history before the failover.
 	at.Before = g.Before

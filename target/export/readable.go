@@ -41,7 +41,7 @@ type Choices struct {
 type CheckedPoint struct {
 	Position redoubt.Position
 	Time     time.Time
-	Warnings []string // if the check did not finish, or its failure was overridden
+	Warnings []string // if another point may be meant, the check did not finish, or its failure was overridden
 }
 
 // pointChecks tests whether this node can serve a recovery point.
@@ -62,7 +62,7 @@ func (pc *pointChecks) CheckPoint(ctx context.Context, g catalog.Group, at timel
 	}
 	partly := errors.Is(err, ErrUnreadable)
 	if partly && c.AllowUnreadable {
-		p.Warnings = []string{err.Error() + "; reads of the missing data will fail"}
+		p.Warnings = append(p.Warnings, err.Error()+"; reads of the missing data will fail")
 		return p, nil
 	}
 	if !partly && !errors.Is(err, redoubt.ErrUnavailable) && !errors.Is(err, redoubt.ErrCorrupt) {
@@ -117,9 +117,11 @@ func (pc *pointChecks) checkKey(g catalog.Group) error {
 
 // tryPoint opens a recovery point and checks it. Every kind of failover and its dry run call it.
 func (pc *pointChecks) tryPoint(ctx context.Context, g catalog.Group, at timeline.PointSpec, check *target.ReadCheck) (p CheckedPoint, err error) {
-	if p.Position, p.Time, err = pc.o.Store.History().Resolve(ctx, g.ID, at); err != nil {
+	found, err := pc.o.Store.History().Find(ctx, g.ID, at)
+	if err != nil {
 		return p, err
 	}
+	p = CheckedPoint(found)
 	v, err := pc.o.Store.View(ctx, g.ID, p.Position)
 	if err != nil {
 		return p, err
@@ -127,7 +129,7 @@ func (pc *pointChecks) tryPoint(ctx context.Context, g catalog.Group, at timelin
 	defer v.Close()
 	err = check.Check(ctx, v)
 	if errors.Is(err, target.ErrCheckUnfinished) {
-		p.Warnings = []string{fmt.Sprintf("to save time, only a part of recovery point %s was checked for missing data; a dry run or a commit checks all of it", p.Position)}
+		p.Warnings = append(p.Warnings, fmt.Sprintf("to save time, only a part of recovery point %s was checked for missing data; a dry run or a commit checks all of it", p.Position))
 		return p, nil
 	}
 	if err != nil && ctx.Err() == nil {

@@ -2,6 +2,7 @@ package history
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -34,6 +35,8 @@ type Options struct {
 type History struct {
 	o     Options
 	pacer *pacer // nil without Uptime
+
+	askHost atomic.Pointer[AskHost]
 }
 
 // New returns the History of a node.

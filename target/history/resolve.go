@@ -13,25 +13,45 @@ import (
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
-// Resolve finds the position that spec means (timeline.Resolve chooses it) and the
-// time of its write. It answers for everything committed before the call; without
-// a majority of the nodes only positions that this node knows already.
-func (h *History) Resolve(ctx context.Context, id redoubt.GroupID, spec timeline.PointSpec) (redoubt.Position, time.Time, error) {
-	none := func(err error) (redoubt.Position, time.Time, error) { return redoubt.Position{}, time.Time{}, err }
+// Found is the recovery point that a PointSpec means.
+type Found struct {
+	Position redoubt.Position
+	Time     time.Time // of its write
+	Warnings []string  // that the user may have meant another point
+}
+
+// Find returns the point that spec means (timeline.Resolve chooses it). It answers for
+// everything committed before the call; without a majority of the nodes only positions
+// that this node knows already. The name of a bookmark means the newest one on the host.
+func (h *History) Find(ctx context.Context, id redoubt.GroupID, spec timeline.PointSpec) (Found, error) {
 	if err := h.o.Cluster.Barrier(ctx); err != nil && spec.Position.IsZero() && spec.LSN == 0 {
-		return none(err)
+		return Found{}, err
 	}
+	if g, ok := h.o.Catalog.Group(id); ok && spec.Bookmark != "" {
+		return h.findBookmark(ctx, &g, spec)
+	}
+	return h.findStored(ctx, id, spec)
+}
+
+// Resolve is Find for a caller that has nobody to warn.
+func (h *History) Resolve(ctx context.Context, id redoubt.GroupID, spec timeline.PointSpec) (redoubt.Position, time.Time, error) {
+	found, err := h.Find(ctx, id, spec)
+	return found.Position, found.Time, err
+}
+
+// findStored chooses among the points that this node's catalog has.
+func (h *History) findStored(ctx context.Context, id redoubt.GroupID, spec timeline.PointSpec) (Found, error) {
 	g, err := h.Group(id)
 	if err != nil {
-		return none(err)
+		return Found{}, err
 	}
 	past, _ := h.o.Catalog.Timeline(id)
 	if spec.Clean {
 		all, err := suspicion.Of(h.o.Catalog, &g)
 		if err != nil {
-			return none(err)
+			return Found{}, err
 		}
-		past.Suspicions = all.Open()
+		past.Suspicions = all.NotDismissed()
 	}
 	p, err := past.Resolve(spec, h.o.Now(), h.Times(ctx, &g))
 	if e, ok := errors.AsType[*redoubt.Error](err); ok && errors.Is(err, redoubt.ErrNotFound) {
@@ -40,9 +60,9 @@ func (h *History) Resolve(ctx context.Context, id redoubt.GroupID, spec timeline
 		}
 	}
 	if err != nil {
-		return none(err)
+		return Found{}, err
 	}
-	return p.Position, time.Unix(0, p.Time), nil
+	return Found{Position: p.Position, Time: time.Unix(0, p.Time)}, nil
 }
 
 // MeansLatest reports whether spec selects whichever point of g is the newest.
@@ -54,7 +74,7 @@ func (h *History) MeansLatest(g *catalog.Group, spec timeline.PointSpec) bool {
 	if err != nil {
 		return false // Resolve reports the error.
 	}
-	past := timeline.Timeline{Suspicions: all.Open()}
+	past := timeline.Timeline{Suspicions: all.NotDismissed()}
 	_, suspected := past.Suspected(g.Lineage.Path(g.Committed))
 	return !suspected
 }
@@ -99,12 +119,7 @@ func (h *History) abandoned(g *catalog.Group, e redoubt.Epoch) int64 {
 // Suspect reports whether a point has writes that looked like mass encryption, unless that was a false alarm.
 func (h *History) Suspect(g *catalog.Group, p redoubt.Position) bool {
 	all, _ := suspicion.Of(h.o.Catalog, g) // The site's health reports an unreadable document.
-	var past timeline.Timeline
-	for _, s := range all {
-		if s.State != suspicion.Dismissed {
-			past.Suspicions = append(past.Suspicions, s.Suspicion)
-		}
-	}
+	past := timeline.Timeline{Suspicions: all.NotDismissed()}
 	_, found := past.Suspected(g.Lineage.Path(p))
 	return found
 }

@@ -146,14 +146,14 @@ func TestFullUpload(t *testing.T) {
 }
 
 func TestSuspicionIsArchived(t *testing.T) {
-	for state, want := range map[string]string{"forgotten": "1:1, 1:2 suspect, 1:3 suspect, 1:4", suspicion.Dismissed: "1:1, 1:2, 1:3, 1:4", suspicion.Resolved: "1:1, 1:2 suspect, 1:3 suspect, 1:4"} {
+	for state, want := range map[string]string{"forgotten": "1:1, 1:2 suspect, 1:3 suspect, 1:4", suspicion.Dismissed: "1:1, 1:2, 1:3, 1:4", suspicion.Resolved: "1:1, 1:2 suspect, 1:3 suspect, 1:4 suspect"} {
 		s := newFolderSite(t)
 		s.write("g")
 		s.write("g")
 		s.after(0)
 		g, _ := s.Catalog().Group("g")
 		s.must(suspicion.Update(s.Context(), s, &g, func(l suspicion.List) (suspicion.List, error) {
-			return l.Add(suspicion.Suspicion{Suspicion: timeline.Suspicion{Clean: position(1), Onset: position(2)}, CleanTime: s.written[1].UnixNano(), Detected: s.now(), Pinned: true}), nil
+			return l.Add(&g, suspicion.Suspicion{Suspicion: timeline.Suspicion{Clean: position(1), Onset: position(2)}, CleanTime: s.written[1].UnixNano(), Detected: s.now(), Pinned: true}), nil
 		}))
 		s.after(0)
 		s.lists("1:1, 1:2 suspect")

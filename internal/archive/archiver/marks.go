@@ -30,12 +30,11 @@ func follows(g *catalog.Group, s suspicion.Suspicion, p redoubt.Position) bool {
 	return p.LSN > s.Clean.LSN && (includes(p, s.Onset) || includes(s.Onset, p))
 }
 
-// suspect reports whether a point may be encrypted. A resolved suspicion was a real attack, so the
-// points before its end stay suspect.
-func suspect(g *catalog.Group, all suspicion.List, p redoubt.Position, written time.Time) bool {
+// suspect reports whether a point may be encrypted. A resolved suspicion was a real attack, so its
+// points stay suspect.
+func suspect(g *catalog.Group, all suspicion.List, p redoubt.Position) bool {
 	return slices.ContainsFunc(all, func(s suspicion.Suspicion) bool {
-		counts := s.State == suspicion.Open || s.State == suspicion.Resolved && !written.After(s.Closed)
-		return counts && follows(g, s, p)
+		return s.State != suspicion.Dismissed && follows(g, s, p)
 	})
 }
 
@@ -56,7 +55,7 @@ func (r *record) marksState(all suspicion.List) string {
 }
 
 // mark stores in the bucket which of the group's points are suspect or damaged, and queues the
-// clean points of open suspicions.
+// clean points of suspicions that were not dismissed.
 func (a *Archiver) mark(ctx context.Context, c *connection, g *catalog.Group, r *record, all suspicion.List, schedule policy.Archive) error {
 	failed := c.UpdateMarks(ctx, g.ID, func(p *archive.Point) {
 		i := slices.IndexFunc(r.Points, func(q point) bool { return q.ID == p.ID })
@@ -65,7 +64,7 @@ func (a *Archiver) mark(ctx context.Context, c *connection, g *catalog.Group, r 
 		if i >= 0 || p.Labels[archive.GroupLabel] == g.UUID && p.Labels[archive.SiteLabel] == a.o.Cluster.Catalog().Cluster() {
 			// Only a dismissal removes the mark, because a restored catalog may lack the suspicion.
 			dismissed := slices.ContainsFunc(all, func(s suspicion.Suspicion) bool { return s.State == suspicion.Dismissed && follows(g, s, p.Position) })
-			p.Suspect = p.Suspect && !dismissed || suspect(g, all, p.Position, p.Time)
+			p.Suspect = p.Suspect && !dismissed || suspect(g, all, p.Position)
 		}
 	})
 	state, now, keep := r.marksState(all), a.o.Now(), min(max(schedule.Keep, suspicion.KeepFor), c.MaxKeep)
@@ -76,7 +75,7 @@ func (a *Archiver) mark(ctx context.Context, c *connection, g *catalog.Group, r 
 		}
 		r.Marked, r.MarkFailure = state, failure{}
 		for _, s := range all {
-			pinned := s.State == suspicion.Open && s.Pinned && now.Sub(s.Detected) < suspicion.KeepFor
+			pinned := s.State != suspicion.Dismissed && s.Pinned && now.Sub(s.Detected) < suspicion.KeepFor
 			queued := slices.ContainsFunc(r.Requests, func(q request) bool { return q.Position == s.Clean })
 			if pinned && !queued && !r.has(s.Clean, s.Detected.Add(keep-generation(keep))) {
 				r.Requests = slices.Insert(r.Requests, 0, request{Position: s.Clean, Time: time.Unix(0, s.CleanTime), Keep: keep, Requested: now, By: suspicion.PinnedBy})

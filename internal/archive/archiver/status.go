@@ -76,7 +76,7 @@ func (a *Archiver) Points(id redoubt.GroupID) (out []*adminv1.ArchivedPoint) {
 	suspicions := a.suspicions(&g)
 	for _, p := range slices.Backward(r.kept(a.o.Now())) {
 		m := p.message()
-		m.Suspect, m.Unlocked = suspect(&g, suspicions, p.Position, p.Time), archive.IsFolder(s.Value.URL)
+		m.Suspect, m.Unlocked = suspect(&g, suspicions, p.Position), archive.IsFolder(s.Value.URL)
 		out = append(out, m)
 	}
 	return out

@@ -63,7 +63,7 @@ func (a *Archiver) uploadScheduled(ctx context.Context, c *connection, g *catalo
 	if err == nil {
 		next, all := a.describePoint(ctx, g, q), a.suspicions(g)
 		worse := func(p point) bool {
-			return p.Doubtful && !doubtful(next) || !next.Suspect && suspect(g, all, p.Position, p.Time)
+			return p.Doubtful && !doubtful(next) || !next.Suspect && suspect(g, all, p.Position)
 		}
 		if q.Keep = r.keepFor(q, schedule, c.MaxKeep, worse); !r.covers(q, schedule.Every) {
 			p, rewritten, err = a.upload(ctx, c, g, q)
@@ -202,7 +202,7 @@ func (a *Archiver) describePoint(ctx context.Context, g *catalog.Group, q reques
 	c := a.o.Cluster.Catalog()
 	d := archive.Description{Group: g.ID, Position: q.Position, Time: q.Time, Consistency: "crash", Labels: map[string]string{archive.SiteLabel: c.Cluster(), archive.GroupLabel: g.UUID, "host": g.Source}}
 	d.PossibleDamage = a.o.PossibleDamage(g.ID, q.Position)
-	d.Suspect, d.OutOfOrder = suspect(g, a.suspicions(g), q.Position, q.Time), q.repair || q.By == suspicion.PinnedBy
+	d.Suspect, d.OutOfOrder = suspect(g, a.suspicions(g), q.Position), q.repair || q.By == suspicion.PinnedBy
 	last := g.Written(q.Position)
 	for _, b := range c.Bookmarks(g.ID, redoubt.Stretch{Epoch: last.Epoch, From: last.LSN - 1, To: last.LSN}, 1, nil) {
 		if d.Bookmark = b.Name; b.App {

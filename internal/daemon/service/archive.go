@@ -45,15 +45,15 @@ func (s archives) GetArchive(ctx context.Context, r *adminv1.GetArchiveRequest) 
 // ArchivePoint queues a recovery point for archiving.
 func (s archives) ArchivePoint(ctx context.Context, r *adminv1.ArchivePointRequest) (*adminv1.ArchivePointResponse, error) {
 	id, requested := redoubt.GroupID(r.GetGroup()), timestamppb.Now()
-	at, written, err := s.target.resolve(ctx, id, r.GetPoint())
+	found, err := s.target.find(ctx, id, r.GetPoint())
 	if err != nil {
 		return nil, err
 	}
-	keep, err := s.target.Archiver.Request(ctx, id, at, written, r.GetKeep().AsDuration(), caller(ctx), r.GetFull())
+	keep, err := s.target.Archiver.Request(ctx, id, found.Position, found.Time, r.GetKeep().AsDuration(), caller(ctx), r.GetFull())
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.ArchivePointResponse{Point: at.String(), Keep: durationpb.New(keep), Requested: requested, Full: r.GetFull(), Warnings: s.target.pointWarnings(ctx, id, at)}, nil
+	return &adminv1.ArchivePointResponse{Point: found.Position.String(), Keep: durationpb.New(keep), Requested: requested, Full: r.GetFull(), Warnings: s.target.foundWarnings(ctx, id, found)}, nil
 }
 
 // archiveHealth returns the reasons that concern the whole archive. t may be nil.

@@ -254,7 +254,7 @@ func (s *pointSearch) pin(ctx context.Context, p redoubt.Position) (name string,
 	} else if ok && endsSooner(admin.ToNanos(until), old.Until) {
 		return name, admin.FromNanos(old.Until), nil
 	}
-	if _, err = (&retention{target: s.Target}).setPin(ctx, timeline.PinOperator, string(s.group), name, at, until); err != nil {
+	if _, _, err = (&retention{target: s.Target}).setPin(ctx, timeline.PinOperator, string(s.group), name, at, until); err != nil {
 		return "", nil, err
 	}
 	return name, until, nil

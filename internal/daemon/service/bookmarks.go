@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/source"
 	"github.com/redoubt-dr/redoubt/source/freeze"
 	"github.com/redoubt-dr/redoubt/timeline"
@@ -16,7 +18,28 @@ import (
 
 // bookmarks names positions: of one group at its source, or one instant of several groups
 // (bookmarkset.go).
-type bookmarks struct{ *roles }
+type bookmarks struct {
+	*roles
+	host *hostBookmarks
+}
+
+// ListBookmarks lists the named points of a group.
+func (s *bookmarks) ListBookmarks(ctx context.Context, r *adminv1.ListBookmarksRequest) (*adminv1.ListBookmarksResponse, error) {
+	if r.GetAtHost() {
+		return s.host.list(redoubt.GroupID(r.GetGroup()))
+	}
+	limit := int(min(cmp.Or(r.GetLimit(), defaultPoints), maxPoints))
+	ctx, read := cluster.ReadOnly(ctx)
+	bs, err := s.target.Store.History().Bookmarks(ctx, redoubt.GroupID(r.GetGroup()), limit+1)
+	if err != nil {
+		return nil, err
+	}
+	out := &adminv1.ListBookmarksResponse{Truncated: len(bs) > limit, NoLeader: read.NoLeader()}
+	for i := range bs[:min(limit, len(bs))] {
+		out.Bookmarks = append(out.Bookmarks, bookmark(&bs[i]))
+	}
+	return out, nil
+}
 
 // AddBookmark names the present position of a group whose writer is here.
 func (s *bookmarks) AddBookmark(ctx context.Context, r *adminv1.AddBookmarkRequest) (*adminv1.AddBookmarkResponse, error) {
@@ -29,13 +52,14 @@ func (s *bookmarks) AddBookmark(ctx context.Context, r *adminv1.AddBookmarkReque
 	if !ok {
 		return nil, &redoubt.Error{Op: "add bookmark", Object: r.GetName(), Err: redoubt.ErrInvalid, Hint: "the host's redoubtd does not support this kind of bookmark"}
 	}
-	if _, reserved := timeline.ParseOverlayMark(r.GetName()); reserved || timeline.IsCorrection(r.GetName()) {
-		return nil, &redoubt.Error{Op: "add bookmark", Object: r.GetName(), Err: redoubt.ErrInvalid, Hint: "this name has the format that Redoubt reserves for its own bookmarks, which record external snapshots of VMs and failed thaws; choose another name"}
+	if _, reserved := timeline.ParseOverlayMark(r.GetName()); reserved || timeline.IsThawRecord(r.GetName()) {
+		return nil, &redoubt.Error{Op: "add bookmark", Object: r.GetName(), Err: redoubt.ErrInvalid, Hint: "this name has the format that Redoubt reserves for its own bookmarks, which record external snapshots of VMs and thaws; choose another name"}
 	}
 	b, err := g.Bookmark(ctx, r.GetName(), kind)
 	if err != nil {
 		return nil, err
 	}
+	s.host.awaitReport(ctx)
 	out := &adminv1.AddBookmarkResponse{Position: admin.FromPosition(b.Position), Time: stamp(b.Time), AppConsistent: b.App,
 		WhyNot: words(b.Why), Steps: hookSteps(b.Hooks.Steps), NotThawed: words(b.Hooks.Err)}
 	if len(b.Hooks.Steps) > 0 {
@@ -83,6 +107,7 @@ func (s *bookmarks) Barrier(ctx context.Context, r *adminv1.BarrierRequest) (*ad
 		return barrierAnswer(source.Released{Position: p}), err
 	case adminv1.BarrierStep_BARRIER_STEP_RELEASE:
 		done, err := g.BarrierRelease(ctx, set)
+		s.host.reportSoon()
 		return barrierAnswer(done), err
 	case adminv1.BarrierStep_BARRIER_STEP_ABORT:
 		return barrierAnswer(source.Released{Hooks: g.BarrierAbort(set)}), nil

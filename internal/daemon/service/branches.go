@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -14,6 +15,8 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 	"github.com/redoubt-dr/redoubt/internal/disk/branchid"
 	"github.com/redoubt-dr/redoubt/internal/restore/receipt"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
@@ -25,7 +28,10 @@ import (
 
 // branches are the writes of an old primary that a failover left behind: a part is in the
 // history of the secondary site, the rest is kept by the source.
-type branches struct{ *roles }
+type branches struct {
+	*roles
+	receiptForHost waitlock.Mutex // a node computes one receipt at a time for hosts
+}
 
 // sourcePatience bounds a question to a group's source, which may be gone.
 const sourcePatience = 10 * time.Second
@@ -207,13 +213,24 @@ func (s *branches) StreamBranch(ctx context.Context, r *adminv1.StreamBranchRequ
 	return out.Send(&adminv1.StreamBranchResponse{End: true})
 }
 
-// GetLossReceipt lists the writes that a failover lost, as far as this site knows them.
+// GetLossReceipt lists the writes that a failover lost, as far as both sites know them.
 func (s *branches) GetLossReceipt(ctx context.Context, r *adminv1.GetLossReceiptRequest) (*adminv1.GetLossReceiptResponse, error) {
 	id := redoubt.GroupID(r.GetGroup())
-	if g := protectedHere(s.source, id); g != nil {
-		return receipt.AtHost(g, r.GetMaxWrites())
+	peer, _ := admin.PeerFrom(ctx)
+	if g := protectedHere(s.source, id); g != nil && peer.Role != pki.RoleSource {
+		if r.GetOwn() || peer.Role == pki.RoleTarget { // A node completes the host's list itself.
+			return receipt.AtHost(g, r.GetMaxWrites())
+		}
+		return s.receiptFromSite(ctx, g, r)
 	}
 	g, ok := s.target.Node.Catalog().Group(id)
+	if peer.Role == pki.RoleSource {
+		if g.Source != peer.Name {
+			return nil, &redoubt.Error{Op: "get the loss receipt of", Object: string(id), Err: fmt.Errorf("a host may read only the receipts of its own groups: %w", redoubt.ErrDenied)}
+		}
+		s.receiptForHost.Lock()
+		defer s.receiptForHost.Unlock()
+	}
 	if !ok {
 		return nil, noGroup(id)
 	}
@@ -229,6 +246,34 @@ func (s *branches) GetLossReceipt(ctx context.Context, r *adminv1.GetLossReceipt
 	}
 	site.Moves = movesOf(site.Catalog, g)
 	return site.Receipt(ctx, g, r.GetMaxWrites())
+}
+
+// siteReceiptPatience is how long a host waits for a node's receipt.
+const siteReceiptPatience = 10 * time.Second
+
+// receiptFromSite asks a node, because the host's journal may lack lost writes that the site has, and
+// the host cannot tell whether the site still has them. Without an answer it returns the host's own list.
+func (s *branches) receiptFromSite(ctx context.Context, g *source.Group, r *adminv1.GetLossReceiptRequest) (*adminv1.GetLossReceiptResponse, error) {
+	var out *adminv1.GetLossReceiptResponse
+	c, siteErr := admin.DialSite(s.node.SiteWays(), s.node.Credentials)
+	if siteErr == nil {
+		out, siteErr = callOnce(ctx, c, siteReceiptPatience, client.GetLossReceipt, r)
+	}
+	if siteErr == nil {
+		return out, nil
+	}
+	unconfirmed := "no node has supplied the loss receipt (" + errtext.Describe(siteErr) + ")"
+	advice := "run redoubt failover receipt " + r.GetGroup() + " on a node"
+	out, err := receipt.AtHost(g, r.GetMaxWrites())
+	switch {
+	case err == nil:
+		out.Warnings = []string{unconfirmed + ", so this is only the host's own list, which may be wrong; " + advice}
+		return out, nil
+	case errors.Is(siteErr, redoubt.ErrNotFound):
+		return nil, err
+	}
+	return nil, &redoubt.Error{Op: "get the loss receipt of", Object: r.GetGroup(), Hint: advice,
+		Err: fmt.Errorf("%s, and this host has no list of lost writes: %w", unconfirmed, redoubt.ErrUnavailable)}
 }
 
 // savedWrites implements receipt.Site.Branches.

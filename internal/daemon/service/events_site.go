@@ -38,6 +38,7 @@ func (s *Service) ServeEvents(server *rpc.Server, nodes *rpc.Pool) (run func(con
 		return s.reported.Summary(), nil
 	})
 	rpc.HandleJSON(server, reporting.Method, s.receiveReport)
+	rpc.HandleJSON(server, methodReportBookmarks, s.receiveBookmarks)
 	serveNodes(server, l, methodVerifyLog, l.verifyHere)
 	serveNodes(server, l, methodResetAnchor, func(ctx context.Context, _ struct{}) (bool, error) {
 		if err := l.target.Node.Barrier(ctx); err != nil {

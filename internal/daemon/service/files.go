@@ -144,15 +144,15 @@ func (p *openPoint) open(spec string) error {
 		return err
 	}
 	ctx, read := cluster.ReadOnly(p.ctx)
-	pos, at, err := p.target.resolve(ctx, p.group, spec)
+	found, err := p.target.find(ctx, p.group, spec)
 	if err != nil {
 		return err
 	}
-	if p.view, err = p.target.Store.View(ctx, p.group, pos); err != nil {
+	if p.view, err = p.target.Store.View(ctx, p.group, found.Position); err != nil {
 		return err
 	}
-	p.ctx, p.time, p.noLeader = ctx, at, read.NoLeader()
-	p.warnings = p.target.pointWarnings(ctx, p.group, pos)
+	p.ctx, p.time, p.noLeader = ctx, found.Time, read.NoLeader()
+	p.warnings = p.target.foundWarnings(ctx, p.group, found)
 	return nil
 }
 

@@ -1,6 +1,8 @@
 package service
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/target/history"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
@@ -47,6 +50,25 @@ func groupPoints(c *catalog.Catalog, groups []string, point string, opened map[s
 		}
 	}
 	return out, chooseSet(name, all, out)
+}
+
+// checkNewestBookmarks refuses a run at a bookmark if any group's newest one of that name cannot be
+// used. groupPoints knows only the stored ones, and might choose an older set for all groups.
+func (t *Target) checkNewestBookmarks(ctx context.Context, groups []string, point string) error {
+	if !strings.HasPrefix(point, "bookmark:") {
+		return nil
+	}
+	for _, err := range askEach(groups, previewParallel, func(group string) error {
+		_, err := t.find(ctx, redoubt.GroupID(group), point)
+		return err
+	}) {
+		// A group without any bookmark of that name fails only its own step.
+		if errors.Is(err, history.ErrNewerBookmark) && errors.Is(err, redoubt.ErrState) {
+			return &redoubt.Error{Op: "run the plan at", Object: point, Err: err,
+				Hint: "try again when the bookmark has been replicated, or specify a time instead; redoubt points GROUP --bookmarks shows the times of the stored bookmarks"}
+		}
+	}
+	return nil
 }
 
 // chooseSet changes points so that all groups open one set of bookmarks, if their newest bookmarks

@@ -103,12 +103,15 @@ func (s *plans) commonInstant(groups []string) (time.Time, error) {
 	return at, nil
 }
 
-// checkPoint refuses a bookmark that would mix two sets. It also refuses a test at a point that a
-// group does not have: there is time to choose another one.
+// checkPoint refuses a bookmark that is outdated or would mix two sets. It also refuses a test at a
+// point that a group does not have: there is time to choose another one.
 func (s *plans) checkPoint(ctx context.Context, rp catalog.RecoveryPlan, kind catalog.RunKind, point string) error {
 	p, err := plan.Stored(rp.Text)
 	if err != nil {
 		return &redoubt.Error{Op: "read plan", Object: rp.Name, Err: err}
+	}
+	if err := s.target.checkNewestBookmarks(ctx, p.GroupNames(), point); err != nil {
+		return err
 	}
 	if _, err := groupPoints(s.target.Node.Catalog(), p.GroupNames(), point, nil); err != nil || kind != catalog.RunTest {
 		return err

@@ -159,21 +159,6 @@ func (t *Target) contentWarnings(ctx context.Context, id redoubt.GroupID, p redo
 	return warnings
 }
 
-// ListBookmarks lists the named points of a group.
-func (s *points) ListBookmarks(ctx context.Context, r *adminv1.ListBookmarksRequest) (*adminv1.ListBookmarksResponse, error) {
-	limit := int(min(cmp.Or(r.GetLimit(), defaultPoints), maxPoints))
-	ctx, read := cluster.ReadOnly(ctx)
-	bs, err := s.target.Store.History().Bookmarks(ctx, redoubt.GroupID(r.GetGroup()), limit+1)
-	if err != nil {
-		return nil, err
-	}
-	out := &adminv1.ListBookmarksResponse{Truncated: len(bs) > limit, NoLeader: read.NoLeader()}
-	for i := range bs[:min(limit, len(bs))] {
-		out.Bookmarks = append(out.Bookmarks, bookmark(&bs[i]))
-	}
-	return out, nil
-}
-
 func bookmark(b *timeline.Bookmark) *adminv1.Bookmark {
 	out := &adminv1.Bookmark{Name: b.Name, Epoch: uint64(b.Position.Epoch), Lsn: uint64(b.Position.LSN), Time: stamp(time.Unix(0, b.Time)), AppConsistent: b.App}
 	if !b.Set.IsZero() {

@@ -30,10 +30,11 @@ func (s *points) ReadPoint(ctx context.Context, r *adminv1.ReadPointRequest, out
 		return err
 	}
 	ctx, read := cluster.ReadOnly(ctx)
-	pos, at, err := st.History().Resolve(ctx, group, spec)
+	found, err := st.History().Find(ctx, group, spec)
 	if err != nil {
 		return err
 	}
+	pos := found.Position
 	v, err := st.View(ctx, group, pos)
 	if err != nil {
 		return err
@@ -43,7 +44,7 @@ func (s *points) ReadPoint(ctx context.Context, r *adminv1.ReadPointRequest, out
 	if !ok {
 		return noDisk(r, "recovery point "+pos.String(), v.Disks())
 	}
-	header := &adminv1.PointHeader{Position: admin.FromPosition(pos), Time: stamp(at), Size: disk.Size, NoLeader: read.NoLeader(), Warnings: s.target.pointWarnings(ctx, group, pos)}
+	header := &adminv1.PointHeader{Position: admin.FromPosition(pos), Time: stamp(found.Time), Size: disk.Size, NoLeader: read.NoLeader(), Warnings: s.target.foundWarnings(ctx, group, found)}
 	return sendPoint(out, header, func(send sendData) error { return v.EachData(ctx, disk.ID, send) })
 }
 

@@ -94,11 +94,11 @@ func (s *retention) SetRetention(ctx context.Context, r *adminv1.SetRetentionReq
 
 // PinPoint keeps a point.
 func (s *retention) PinPoint(ctx context.Context, r *adminv1.PinPointRequest) (*adminv1.PinPointResponse, error) {
-	p, err := s.setPin(ctx, timeline.PinOperator, r.GetGroup(), r.GetName(), r.GetPoint(), r.GetUntil())
+	p, warnings, err := s.setPin(ctx, timeline.PinOperator, r.GetGroup(), r.GetName(), r.GetPoint(), r.GetUntil())
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.PinPointResponse{Pin: p, Warnings: s.target.pointWarnings(ctx, redoubt.GroupID(r.GetGroup()), admin.ToPosition(p.GetPosition()))}, nil
+	return &adminv1.PinPointResponse{Pin: p, Warnings: warnings}, nil
 }
 
 // HoldPoint keeps a point up to a date.
@@ -109,8 +109,8 @@ func (s *retention) HoldPoint(ctx context.Context, r *adminv1.HoldPointRequest) 
 	if err := holdable(r.GetGroup(), time.Now(), r.GetUntil().AsTime()); err != nil {
 		return nil, err
 	}
-	p, err := s.setPin(ctx, timeline.PinHold, r.GetGroup(), r.GetName(), r.GetPoint(), r.GetUntil())
-	return &adminv1.HoldPointResponse{Pin: p}, err
+	p, warnings, err := s.setPin(ctx, timeline.PinHold, r.GetGroup(), r.GetName(), r.GetPoint(), r.GetUntil())
+	return &adminv1.HoldPointResponse{Pin: p, Warnings: warnings}, err
 }
 
 // holdMost is how far ahead a hold may end: no operator can end it sooner, so a slip of the
@@ -127,11 +127,11 @@ func holdable(group string, now, until time.Time) error {
 
 // setPin finds the point, that of the pin of the same name if none is named,
 // and pins it.
-func (s *retention) setPin(ctx context.Context, kind timeline.PinKind, group, name string, at *adminv1.PointSpec, until *timestamppb.Timestamp) (*adminv1.Pin, error) {
+func (s *retention) setPin(ctx context.Context, kind timeline.PinKind, group, name string, at *adminv1.PointSpec, until *timestamppb.Timestamp) (_ *adminv1.Pin, warnings []string, _ error) {
 	id := redoubt.GroupID(group)
 	p := timeline.Pin{Name: name, Kind: kind, Until: admin.ToNanos(until), By: caller(ctx)}
 	if err := s.target.Node.Barrier(ctx); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	for _, old := range s.target.Node.Catalog().Retention(id).Pins {
 		if old.Name == name && at.GetAt() == nil {
@@ -141,18 +141,18 @@ func (s *retention) setPin(ctx context.Context, kind timeline.PinKind, group, na
 	if p.Position.IsZero() {
 		spec, err := admin.ToPoint(at)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		point, when, err := s.target.Store.History().Resolve(ctx, id, spec)
+		found, err := s.target.Store.History().Find(ctx, id, spec)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		p.Position, p.Time = point, when.UnixNano()
+		p.Position, p.Time, warnings = found.Position, found.Time.UnixNano(), found.Warnings
 	}
 	if err := s.target.ensure(ctx, catalog.SetPin{Group: id, Pin: p}); err != nil {
-		return nil, explainPinLimit(err, group, len(s.target.Node.Catalog().Retention(id).Pins))
+		return nil, nil, explainPinLimit(err, group, len(s.target.Node.Catalog().Retention(id).Pins))
 	}
-	return pin(&p), nil
+	return pin(&p), append(warnings, s.target.pointWarnings(ctx, id, p.Position)...), nil
 }
 
 // UnpinPoint ends a pin.

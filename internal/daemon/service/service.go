@@ -117,6 +117,7 @@ type Service struct {
 	*shares
 	*diagnosis
 	*bookmarks
+	*hostBookmarks
 	*points
 	*watch
 	*lags
@@ -162,7 +163,8 @@ func New(n Node, src Source, t *Target) *Service {
 	here := &secondary{node: n, target: t, held: newHeldRequests(t)}
 	h := &assessor{secondary: here, source: src, peers: p, reach: reachability{node: n, peers: p}}
 	h.reported = reporting.NewBoard(h.catalogGroup)
-	b := &branches{both}
+	b := &branches{roles: both}
+	marks := newHostBookmarks(both)
 	ts := &tests{secondary: here, branches: b, router: r}
 	sc := &scripts{node: n}
 	ps := &points{target: t, tests: ts, files: newFiles(t, n.Logger)}
@@ -183,7 +185,7 @@ func New(n Node, src Source, t *Target) *Service {
 		inventory:   &inventory{roles: both},
 		hostDisks:   &hostDisks{both},
 		shares:      &shares{roles: both, home: st.primary, site: here},
-		bookmarks:   &bookmarks{both},
+		bookmarks:   &bookmarks{roles: both, host: marks},
 		points:      ps,
 		files:       ps.files,
 		retention:   &retention{target: t},
@@ -202,6 +204,7 @@ func New(n Node, src Source, t *Target) *Service {
 		router:      r,
 		rollbacks:   rollbacks{running: map[string]*rollback{}},
 
+		hostBookmarks: marks,
 		siteKeys:      &siteKeys{both},
 		siteSettings:  newSiteSettings(t),
 		configuration: &configuration{n},

@@ -159,7 +159,7 @@ func (t *Target) markSuspicions(id redoubt.GroupID, out *adminv1.ListPointsRespo
 		}
 		out.Suspicions = append(out.Suspicions, t.suspicion(g, &s))
 		for _, p := range out.Points {
-			p.Suspect = p.Suspect || s.Affects(g) && p.Position.GetLsn() > uint64(s.Clean.LSN)
+			p.Suspect = p.Suspect || s.Taints(g) && p.Position.GetLsn() > uint64(s.Clean.LSN)
 		}
 	}
 }
@@ -176,10 +176,10 @@ func (t *Target) suspicionEvents(id redoubt.GroupID, b history.Buckets) (out []h
 	return out
 }
 
-// suspicionOf returns the earliest open suspicion whose writes the point p contains, or nil.
+// suspicionOf returns the earliest suspicion whose writes the point p contains, or nil. Dismissed ones do not count.
 func (t *Target) suspicionOf(id redoubt.GroupID, p redoubt.Position) *suspicion.Suspicion {
 	g, all := t.suspicionsOf(id)
-	past := timeline.Timeline{Suspicions: all.Open()}
+	past := timeline.Timeline{Suspicions: all.NotDismissed()}
 	first, found := past.Suspected(g.Lineage.Path(p))
 	for i := range all {
 		if found && all[i].Suspicion == first {
@@ -209,7 +209,7 @@ func (t *Target) cleanReason(id redoubt.GroupID, base, p redoubt.Position) strin
 	case st.Examined.IsZero():
 		return "it is the latest point, and detection has not examined this group yet"
 	case st.Examined.LSN < p.LSN:
-		return fmt.Sprintf("it is the latest point, and no open suspicion concerns it, but detection has only reached %s%s", st.Examined, caution)
+		return fmt.Sprintf("it is the latest point, and no suspicion concerns it, but detection has only reached %s%s", st.Examined, caution)
 	}
-	return "it is the latest point, and no open suspicion of mass encryption concerns it" + caution
+	return "it is the latest point, and no suspicion of mass encryption concerns it" + caution
 }

@@ -96,14 +96,15 @@ func (s *points) ResolvePoint(ctx context.Context, r *adminv1.ResolvePointReques
 	if g, _ := c.Group(id); r.GetBeforeFailover() {
 		spec.Before = g.Before
 	}
-	pos, at, err := s.target.Store.History().Resolve(ctx, id, spec)
+	found, err := s.target.Store.History().Find(ctx, id, spec)
 	if err != nil {
 		return nil, err
 	}
+	pos, at := found.Position, found.Time
 	g, _ := c.Group(id)
 	last, shared := g.Written(pos), sharedWrites(g.Lineage.Path(pos), g.Lineage.Path(g.Committed))
 	out := &adminv1.ResolvePointResponse{Point: pos.String(), Time: stamp(at), Disks: point(history.Point{Disks: c.DisksAt(id, pos)}, g.Disks).Disks,
-		OnBranch: shared < pos.LSN, LaterWrites: uint64(g.Committed.LSN - shared), NoLeader: read.NoLeader(), Warnings: s.target.pointWarnings(ctx, id, pos)}
+		OnBranch: shared < pos.LSN, LaterWrites: uint64(g.Committed.LSN - shared), NoLeader: read.NoLeader(), Warnings: s.target.foundWarnings(ctx, id, found)}
 	if hint := s.target.Store.History().BranchHint(ctx, &g, spec, at); hint != "" {
 		out.Warnings = append(out.Warnings, hint)
 	}
@@ -124,13 +125,24 @@ func (s *points) ResolvePoint(ctx context.Context, r *adminv1.ResolvePointReques
 	return out, nil
 }
 
-// resolve finds a point that is written as --at takes it.
-func (t *Target) resolve(ctx context.Context, id redoubt.GroupID, at string) (redoubt.Position, time.Time, error) {
+// find returns a point that is written as --at takes it.
+func (t *Target) find(ctx context.Context, id redoubt.GroupID, at string) (history.Found, error) {
 	spec, err := timeline.ParsePoint(at)
 	if err != nil {
-		return redoubt.Position{}, time.Time{}, err
+		return history.Found{}, err
 	}
-	return t.Store.History().Resolve(ctx, id, spec)
+	return t.Store.History().Find(ctx, id, spec)
+}
+
+// resolve is find for a caller that does not open the point for a user.
+func (t *Target) resolve(ctx context.Context, id redoubt.GroupID, at string) (redoubt.Position, time.Time, error) {
+	found, err := t.find(ctx, id, at)
+	return found.Position, found.Time, err
+}
+
+// foundWarnings is pointWarnings with the doubts about the choice of the point.
+func (t *Target) foundWarnings(ctx context.Context, id redoubt.GroupID, found history.Found) []string {
+	return append(found.Warnings, t.pointWarnings(ctx, id, found.Position)...)
 }
 
 // sharedWrites returns the last LSN that two histories have in common.

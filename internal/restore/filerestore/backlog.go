@@ -19,7 +19,7 @@ const backlogWait = 15 * time.Second
 // AwaitBacklog waits briefly until the secondary site has what the group's host has written so far.
 // If it does not, the result is a warning that says how old the newest recovery point is. There is
 // no wait if the point at, which may be empty, cannot depend on those writes. A bookmark may be among
-// them, so it gets the wait, but no warning.
+// them, so it gets the wait. The node refuses a name whose newest bookmark is still missing.
 func AwaitBacklog(ctx context.Context, c *admin.Client, group, at string) (warnings []string) {
 	spec, err := timeline.ParsePoint(at)
 	if err != nil || spec != (timeline.PointSpec{Time: spec.Time, Crash: spec.Crash, Bookmark: spec.Bookmark}) {

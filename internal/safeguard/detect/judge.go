@@ -45,7 +45,26 @@ func (w *Watcher) judge(ctx context.Context, g *catalog.Group, t *track, all sus
 			return err
 		}
 	}
+	if err := w.extendPins(ctx, g, all); err != nil {
+		return err
+	}
 	return w.pinEarly(ctx, g, t, t.inEpisode() && all.Current(g, now) == nil, level.Exceeds(limit.Scale(earlyPinShare)) || now.Before(t.EpisodeUntil))
+}
+
+// extendPins keeps the clean points pinned for as long as latest-clean may select them. It does not
+// bring back a pin that an operator has removed.
+func (w *Watcher) extendPins(ctx context.Context, g *catalog.Group, all suspicion.List) error {
+	soon := w.pinEnd(g, suspicion.KeepFor/2).UnixNano()
+	for _, p := range w.catalog.Retention(g.ID).Pins {
+		endsSoon := p.By == suspicion.PinnedBy && p.Until != 0 && p.Until < soon
+		if !endsSoon || !slices.ContainsFunc(all, func(s suspicion.Suspicion) bool { return s.PinName() == p.Name && s.Taints(g) }) {
+			continue
+		}
+		if err := suspicion.SetPin(ctx, w.o.Node, g.ID, p.Name, timeline.Point{Position: p.Position, Time: p.Time}, w.pinEnd(g, suspicion.KeepFor)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // raise records the track's episode as a suspicion, or adds its evidence to the current one.
@@ -56,7 +75,7 @@ func (w *Watcher) raise(ctx context.Context, g *catalog.Group, t *track, now tim
 		if s := l.Current(g, now); s != nil {
 			s.Peak = s.Peak.Max(t.level(now))
 		} else if !slices.ContainsFunc(l, justClosed) {
-			l = l.Add(suspicion.Suspicion{Suspicion: t.Episode, CleanTime: clean.Time, Detected: now, At: t.Examined, Peak: t.level(now)})
+			l = l.Add(g, suspicion.Suspicion{Suspicion: t.Episode, CleanTime: clean.Time, Detected: now, At: t.Examined, Peak: t.level(now)})
 		}
 		all = l
 		return l, nil

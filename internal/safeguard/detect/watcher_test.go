@@ -335,3 +335,30 @@ func TestAFailoverToABranchExaminesIt(t *testing.T) {
 	s.failOver(catalog.PromoteChange, infected)
 	s.expectSuspicion()
 }
+
+func TestAResolvedSuspicionKeepsItsCleanPoint(t *testing.T) {
+	s := newOneNode(t, make([]byte, 4096))
+	onset := s.write(0, []byte("stands for encrypted data"))
+	s.check(suspicion.Update(s.Context(), s.w.o.Node, s.group(), func(l suspicion.List) (suspicion.List, error) {
+		return l.Add(s.group(), suspicion.Suspicion{Suspicion: timeline.Suspicion{Clean: s.first, Onset: onset}, Detected: s.now}), nil
+	}))
+	s.expectSuspicion()
+	expectAfter := func(state string, want redoubt.Position) {
+		t.Helper()
+		_, err := suspicion.Close(s.Context(), s.w.o.Node, s.group(), 1, state, "ann", s.now)
+		s.check(err)
+		got, _, err := s.w.o.Store.History().Resolve(s.Context(), "g", timeline.PointSpec{Clean: true})
+		if err != nil || got != want {
+			t.Errorf("%s: latest-clean is %s, %v; want %s", state, got, err, want)
+		}
+	}
+	expectAfter(suspicion.Resolved, s.first)
+
+	s.now = s.now.Add(suspicion.KeepFor - timeline.Day)
+	latest := s.write(0, []byte("more"))
+	s.rounds(s.Context(), 1)
+	if pins := s.w.catalog.Retention("g").Pins; len(pins) != 1 || pins[0].Until < s.now.Add(suspicion.KeepFor).UnixNano() {
+		t.Errorf("the pin was not extended: %+v", pins)
+	}
+	expectAfter(suspicion.Dismissed, latest)
+}

@@ -20,13 +20,14 @@ import (
 )
 
 const (
-	// KeepFor is how long the clean point of a suspicion is pinned.
+	// KeepFor is how long the clean point of a suspicion is pinned. Detection extends the pin while the
+	// suspicion taints the group.
 	KeepFor = 30 * timeline.Day
 	// PinnedBy is the author of the pins that detection sets.
 	PinnedBy = "detection"
 	// PinPrefix begins the name of the pin of a suspicion.
 	PinPrefix = "suspicion-"
-	// maxPerGroup is how many suspicions a group has at most. The oldest closed one makes room.
+	// maxPerGroup is how many suspicions a group has at most. A closed one makes room.
 	maxPerGroup = 32
 )
 
@@ -79,6 +80,12 @@ func (s *Suspicion) Affects(g *catalog.Group) bool {
 	return s.State == Open && g.Lineage.Contains(s.Onset)
 }
 
+// Taints reports whether the group's disks contain the suspicious writes, unless s was a false alarm.
+// Resolving a suspicion only ends its alert: it does not decrypt anything.
+func (s *Suspicion) Taints(g *catalog.Group) bool {
+	return s.State != Dismissed && g.Lineage.Contains(s.Onset)
+}
+
 // A List is the suspicions of one group, oldest first.
 type List []Suspicion
 
@@ -103,13 +110,13 @@ func (l List) Current(g *catalog.Group, now time.Time) *Suspicion {
 }
 
 // Add gives s the next number and appends it, unless the list is full of open suspicions.
-func (l List) Add(s Suspicion) List {
+func (l List) Add(g *catalog.Group, s Suspicion) List {
 	s.Number, s.State = 1, Open
 	if len(l) > 0 {
 		s.Number = l[len(l)-1].Number + 1
 	}
 	if len(l) >= maxPerGroup {
-		i := slices.IndexFunc(l, func(s Suspicion) bool { return s.State != Open })
+		i := l.expendable(g)
 		if i < 0 {
 			return l
 		}
@@ -118,10 +125,26 @@ func (l List) Add(s Suspicion) List {
 	return append(l, s)
 }
 
-// Open returns the open suspicions in the form that timeline.Timeline takes.
-func (l List) Open() (out []timeline.Suspicion) {
-	for _, s := range l {
+// expendable returns the index of the closed suspicion that makes room for a new one, or -1. That is
+// the oldest that no longer taints the group, or else the newest: latest-clean goes by the earliest.
+func (l List) expendable(g *catalog.Group) int {
+	newest := -1
+	for i, s := range l {
 		if s.State == Open {
+			continue
+		}
+		if !s.Taints(g) {
+			return i
+		}
+		newest = i
+	}
+	return newest
+}
+
+// NotDismissed returns the open and the resolved suspicions in the form that timeline.Timeline takes.
+func (l List) NotDismissed() (out []timeline.Suspicion) {
+	for _, s := range l {
+		if s.State != Dismissed {
 			out = append(out, s.Suspicion)
 		}
 	}
@@ -168,8 +191,8 @@ func Update(ctx context.Context, n Cluster, g *catalog.Group, change func(List) 
 	})
 }
 
-// Close ends a suspicion in the state Dismissed or Resolved. A dismissal also removes the pin. A
-// repeated call succeeds, and finishes one that was interrupted.
+// Close ends a suspicion in the state Dismissed or Resolved. A dismissal also removes the pin, and may
+// follow a resolution. A repeated call succeeds, and finishes one that was interrupted.
 func Close(ctx context.Context, n Cluster, g *catalog.Group, number uint32, state, by string, now time.Time) (closed Suspicion, err error) {
 	refuse := func(cause error) error {
 		return &redoubt.Error{Op: fmt.Sprintf("close suspicion %d of group", number), Object: string(g.ID), Err: cause, Hint: "run redoubt suspicion list " + string(g.ID)}
@@ -179,7 +202,7 @@ func Close(ctx context.Context, n Cluster, g *catalog.Group, number uint32, stat
 		switch {
 		case s == nil:
 			return l, refuse(fmt.Errorf("the group has no suspicion with this number: %w", redoubt.ErrNotFound))
-		case s.State == Open:
+		case s.State == Open, s.State == Resolved && state == Dismissed:
 			s.State, s.ClosedBy, s.Closed = state, by, now
 		case s.State != state:
 			return l, refuse(fmt.Errorf("it was already %s by %s: %w", s.State, s.ClosedBy, redoubt.ErrState))

@@ -69,7 +69,7 @@ func TestRights(t *testing.T) {
 	want := map[string]Rights{"HoldPoint": keepersToo, "ApproveRequest": keepersToo, "CancelRequest": keepersToo,
 		"ConfirmClock": confirmsClock, "SetLockSettings": limitsLocks,
 		"ConnectVCenter": onNodesOnly, "DisconnectVCenter": onNodesOnly, "ForgetVCenterMatch": onNodesOnly,
-		"Bisect": hostsToo, "ListFiles": hostsToo, "ReadFile": hostsToo, "ReadTree": hostsToo, "ListFileVersions": hostsToo}
+		"Bisect": hostsToo, "ListFiles": hostsToo, "ReadFile": hostsToo, "ReadTree": hostsToo, "ListFileVersions": hostsToo, "GetLossReceipt": hostsToo}
 	got := map[string]Rights{}
 	for name, c := range All() {
 		if c.Rights != (Rights{}) {

@@ -13,7 +13,7 @@ var table = map[string]Call{
 
 	"ListPoints":    {By: node, Op: "list the recovery points of"},
 	"ReadPoint":     {By: node, Op: "read a recovery point of", Loss: DestroysNothing, Safeguard: Harmless, Command: "export"},
-	"ListBookmarks": {By: node, Op: "list the bookmarks of"},
+	"ListBookmarks": {By: node, Op: "list the bookmarks of", Variant: &Variant{When: asksHost, By: groupHostOrNode, Op: "list the bookmarks of"}},
 	"RunCheck":      {By: node, Op: "check group", Forward: forward(ToNamedNode, client.RunCheck), Loss: DestroysNothing, Safeguard: Harmless, Command: "check run"},
 	"Bisect": {By: node, Op: "find the last good recovery point of", Rights: hostsToo, Loss: DestroysNothing, Safeguard: Harmless, Command: "check bisect",
 		Variant: &Variant{When: searchesByFile, By: groupHostOrNode, Op: "find the last good recovery point of"}},
@@ -92,7 +92,7 @@ var table = map[string]Call{
 	"ListMachineMappings": {By: node, Op: "show the VM mappings"},
 	"CheckMachines":       {By: node, Op: "check VMs", Quorum: QuorumRequired}, // It records its verdicts.
 
-	"GetLossReceipt": {By: groupHostOrNode, Op: "get the loss receipt of"},
+	"GetLossReceipt": {By: groupHostOrNode, Op: "get the loss receipt of", Rights: hostsToo},
 	"ListBranches":   {By: groupHostOrNode, Op: "list the branches of"},
 	"DropBranch":     {By: groupHostOrNode, Op: "drop a branch of", Loss: Assessed, Safeguard: Delayed, Command: "branch remove"},
 	"StreamBranch":   {By: branchHolder, Op: "read a branch of", Loss: DestroysNothing, Safeguard: Harmless, Command: "export"},
@@ -224,6 +224,8 @@ var table = map[string]Call{
 }
 
 func forced(request any) bool { return request.(*adminv1.CancelFailoverRequest).GetForce() }
+
+func asksHost(request any) bool { return request.(*adminv1.ListBookmarksRequest).GetAtHost() }
 
 func namesHost(request any) bool { return request.(interface{ GetHost() string }).GetHost() != "" }
 
