@@ -39,7 +39,9 @@ func attachCommand(a *app) *cobra.Command {
 		Use: "attach GROUP DISK | URI", Short: "attach a disk to this host as a block device, /dev/nbdN", Args: args("GROUP|URI", "[DISK]"),
 		Long: `Attaches a disk that this host serves, or any export at nbd://HOST[:PORT]/EXPORT or
 nbd+unix:///EXPORT?socket=PATH, and prints the device. Run it as root. The kernel's NBD client
-does not support TLS, so nbds:// is refused.`,
+does not support TLS, so nbds:// is refused.
+
+On a node, it attaches the production disk, even if another node serves it. A test failover needs --export.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			got, err := a.chooseExport(c, args, export, &o)
 			if err != nil {
@@ -68,7 +70,7 @@ does not support TLS, so nbds:// is refused.`,
 			return a.showAttached(got, a.interactive() && !o.Reconnect)
 		}),
 	}
-	c.Flags().StringVar(&export, "export", "", "the export's `ID`, if several recovery points of the disk are open; see \"redoubt export list\"")
+	c.Flags().StringVar(&export, "export", "", "attach the test failover or other export with this `ID`, and not production; see \"redoubt export list\"")
 	c.Flags().StringVar(&o.Device, "device", "", "the `DEVICE` to use, such as /dev/nbd0 (default: a free one)")
 	c.Flags().BoolVar(&o.Reconnect, "reconnect", false, "reconnect the device in --device while it stays in use; it keeps its timeouts unless you give new ones")
 	c.Flags().DurationVar(&o.Timeout, "io-timeout", 0, "disconnect permanently, with I/O errors, if a request takes longer than this (default: no limit)")
@@ -150,11 +152,6 @@ func (a *app) chooseExport(c *cobra.Command, args []string, export string, o *bl
 	if err != nil {
 		return attached{}, err
 	}
-	if export == "" && x.Kind == "test" {
-		if _, _, err := a.findDisk(c.Context(), args[0], args[1], "failover"); err == nil {
-			a.warn([]string{"attaching the test failover " + x.Id + ", whose writes will be discarded; for the production disks, add --export failover"})
-		}
-	}
 	o.Socket, o.Export = d.Socket, d.Export
 	return attached{Group: x.Group, Disk: d.Name, Export: x.Id, Socket: d.Socket, Size: d.Size, lastingID: lastingID(x)}, nil
 }
@@ -193,23 +190,28 @@ func lastingID(x *adminv1.Export) string {
 	return x.Id
 }
 
-// findDisk returns the one export of group that serves disk; with several, the
-// operator has to say which. Production disks on another node count only if this node has no such export.
+// findDisk returns the export of group that serves disk. Without an export's ID that is production, on
+// whichever node. It is never a test failover, whose writes are discarded.
 func (a *app) findDisk(ctx context.Context, group, disk, export string) (*adminv1.Export, *adminv1.Disk, error) {
 	fail := func(err error, hint string) (*adminv1.Export, *adminv1.Disk, error) {
 		return nil, nil, &redoubt.Error{Op: "find disk", Object: group + "/" + disk, Err: err, Hint: hint}
 	}
 	var x *adminv1.Export
 	var d *adminv1.Disk
-	var ids []string
+	var ids, tests []string
 	for _, forwarded := range []bool{false, true} {
 		r, err := ask(ctx, a, (*admin.Client).ListExports, &adminv1.ListExportsRequest{Group: group, Forwarded: forwarded})
 		if err != nil {
 			return nil, nil, err
 		}
+		tests = nil
 		for _, e := range r.Exports {
 			for _, ed := range e.Disks {
-				if e.Group == group && ed.Name == disk && slices.Contains([]string{"", e.Id, lastingID(e)}, export) {
+				switch {
+				case e.Group != group || ed.Name != disk:
+				case export == "" && e.Kind == "test":
+					tests = append(tests, e.Id)
+				case slices.Contains([]string{"", e.Id, lastingID(e)}, export):
 					x, d, ids = e, ed, append(ids, e.Id)
 				}
 			}
@@ -219,6 +221,8 @@ func (a *app) findDisk(ctx context.Context, group, disk, export string) (*adminv
 		}
 	}
 	switch {
+	case len(ids) == 0 && len(tests) > 0:
+		return fail(fmt.Errorf("this node has the disk only as a test failover, whose writes will be discarded: %w", redoubt.ErrState), "to attach the test, add --export "+strings.Join(tests, "|"))
 	case len(ids) == 0:
 		return fail(redoubt.ErrNotFound, "run redoubt disk list to see the disks that this daemon serves")
 	case len(ids) > 1:
