@@ -187,3 +187,28 @@ func TestDeviceWithAWriterWithoutLocks(t *testing.T) {
 		t.Errorf("with a writer: %v", err)
 	}
 }
+
+func TestUsersBehindAndAboveLoopDevices(t *testing.T) {
+	expect := func(what, device string, want error) {
+		t.Helper()
+		if err := CheckDeviceWriters(device); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", what, err, want)
+		}
+	}
+	file := newImage(t, 2<<20)
+	first := attachLoop(t, file, "--sizelimit", "1048576")
+	second := attachLoop(t, file, "--offset", "1048576")
+	expect("beside a loop device over other bytes", first, nil)
+	stacked := attachLoop(t, first)
+	expect("stacked", stacked, nil)
+	expect("beneath another loop device", first, redoubt.ErrState)
+
+	f, err := os.OpenFile(file, os.O_RDWR, 0)
+	noError(t, err)
+	expect("with a writer of the file", second, redoubt.ErrState)
+	expect("stacked, with a writer of the file", stacked, redoubt.ErrState)
+	noError(t, f.Close())
+
+	attachLoop(t, file)
+	expect("beside a loop device over the same bytes", second, redoubt.ErrState)
+}

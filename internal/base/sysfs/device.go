@@ -89,14 +89,22 @@ func (d Device) Above() (devices []Device) {
 // Below returns the devices that d is directly mapped onto.
 func (d Device) Below() []Device { return resolveAll(string(d) + "/slaves/*") }
 
+// Lowest is like Disks, but returns the partitions that it ends at, and not their whole disks.
+func (d Device) Lowest() (devices []Device) {
+	for _, lower := range d.Whole().Below() {
+		devices = append(devices, lower.Lowest()...)
+	}
+	if devices == nil {
+		return []Device{d}
+	}
+	return devices
+}
+
 // Disks follows d through partitions, LVM and RAID down to whole disks. A device that sysfs does not
 // list counts as a disk.
 func (d Device) Disks() (disks []Device) {
-	for _, lower := range d.Whole().Below() {
-		disks = append(disks, lower.Disks()...)
-	}
-	if disks == nil {
-		return []Device{d.Whole()}
+	for _, lower := range d.Lowest() {
+		disks = append(disks, lower.Whole())
 	}
 	return disks
 }

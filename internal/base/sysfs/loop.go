@@ -23,15 +23,15 @@ type Loops []Loop
 func AttachedLoops() (loops Loops) {
 	attached, _ := filepath.Glob("/sys/block/loop*/loop") // the pattern is valid
 	for _, dir := range attached {
-		if l := Device(filepath.Dir(dir)).loop(); l.File != "" {
+		if l := Device(filepath.Dir(dir)).Loop(); l.File != "" {
 			loops = append(loops, l)
 		}
 	}
 	return loops
 }
 
-// loop returns a Loop without a file unless d is an attached loop device, or a partition of one.
-func (d Device) loop() Loop {
+// Loop returns a Loop without a file unless d is an attached loop device, or a partition of one.
+func (d Device) Loop() Loop {
 	whole := d.Whole()
 	part := redoubt.Extent{Off: whole.number("loop/offset") + d.number("start")*redoubt.SectorSize, Len: d.number("size") * redoubt.SectorSize}
 	return Loop{Node: whole.Node(), File: whole.Attribute("loop/backing_file"), part: part, writable: d.number("ro") == 0}
@@ -52,7 +52,7 @@ func (loops Loops) WritableOver(path string) string {
 
 // WritableSharing returns the node of another writable loop device that shows some of the same bytes as d, or "".
 func (loops Loops) WritableSharing(d Device) string {
-	own := d.loop()
+	own := d.Loop()
 	if strings.HasSuffix(own.File, " (deleted)") { // several files can have had that name
 		return ""
 	}

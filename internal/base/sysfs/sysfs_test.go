@@ -61,7 +61,7 @@ func TestLoopsThatShareBytes(t *testing.T) {
 		files[name+"/loop/backing_file"], files[name+"/loop/offset"], files[name+"/size"] = "/no/image", offset, "8"
 	}
 	fakeSysfs(t, files)
-	loops := Loops{Device("loop2").loop(), Device("loop0").loop(), Device("loop1").loop(), Device("loop3").loop()}
+	loops := Loops{Device("loop2").Loop(), Device("loop0").Loop(), Device("loop1").Loop(), Device("loop3").Loop()}
 	for d, want := range map[Device]string{"loop0": "/dev/loop1", "loop0/loop0p1": "/dev/loop1", "loop3": "", "sda": ""} {
 		if got := loops.WritableSharing(d); got != want {
 			t.Errorf("%s shares bytes with %q, want %q", d, got, want)
