@@ -79,6 +79,8 @@ func (s *Server) adopt(nc net.Conn, e Export, h handover.Conn) error {
 	if who := guestOf(nc, e.Name); s.guests.enter(who, e.Era, true) == nil {
 		c.who = who
 	}
+	// The client may have used the bare name. If that name is refused, it has not, and needs no record.
+	c.record, _ = s.unidentified.enter(e, unidentifiedOrigin(nc, c.who))
 	s.admitted++
 	s.startWatch()
 	s.spawn(c)

@@ -55,7 +55,8 @@ type conn struct {
 	allocation bool    // block status of base:allocation
 	metaName   *string // the export that allocation was set for
 
-	copy *copyOffer // nil unless the client reads a copy
+	copy   *copyOffer   // nil unless the client reads a copy
+	record *cacheRecord // nil unless the client is unidentified
 
 	// See writers.go.
 	claim           claim // under srv.mu

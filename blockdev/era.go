@@ -45,10 +45,6 @@ func (s *Server) Begin(era func(export string) string, change func()) {
 	for c := range s.conns {
 		if _, ok := next[c.export.Name]; ok {
 			gone = append(gone, c)
-			if c.joined && c.who.PID == 0 {
-				c.complain("disconnecting an NBD client, because write access to the disk is being handed over, as in a failover or failback", "export", c.export.Name, "era", c.export.Era,
-					"hint", "stop the client: if it reconnects automatically, redoubtd cannot distinguish it from a new client")
-			}
 			c.sendAway()
 		}
 	}
@@ -139,18 +135,26 @@ func (e Export) describe() string {
 	return e.Description + ", " + e.Era
 }
 
-// register admits the client that has chosen its export, unless it is a program that
-// knows another era and does not say that it knows better.
+// register admits the client that has chosen its export, unless it may know another era
+// and does not say that it knows better.
 func (c *conn) register() error {
 	who := guestOf(c.raw, c.export.Name)
 	if err := c.srv.guests.enter(who, c.export.Era, c.knowsEras); err != nil {
 		return err
 	}
+	var record *cacheRecord
+	if !c.knowsEras {
+		var err error
+		if record, err = c.srv.unidentified.enter(c.export, unidentifiedOrigin(c.raw, who)); err != nil {
+			return err
+		}
+	}
 	err := c.srv.admit(c)
 	if err != nil { // it may ask again
 		c.srv.guests.leave(who, c.export.Era, false)
+		c.srv.unidentified.leave(record, true)
 		return err
 	}
-	c.who = who
+	c.who, c.record = who, record
 	return nil
 }

@@ -55,8 +55,8 @@ type GatewayOptions struct {
 	Node redoubt.NodeID
 	// Dial connects to another node, which passes the connection to ServeGatewayPeer.
 	Dial func(ctx context.Context, node redoubt.NodeID) (net.Conn, error)
-	// Guests is ServerOptions.Guests.
-	Guests string
+	// Guests and Unidentified are as in ServerOptions.
+	Guests, Unidentified string
 	// Flush makes the users on this node write out their caches; see Gateway.Flush. It may be nil.
 	Flush  func(context.Context, []Users) (release func(), unflushed []string)
 	Logger *slog.Logger
@@ -84,7 +84,7 @@ type route struct {
 
 // NewGateway returns a gateway without listeners.
 func NewGateway(o GatewayOptions, r Route) *Gateway {
-	g := &Gateway{o: o, id: rand.Text(), front: NewServer(ServerOptions{Logger: o.Logger, Guests: o.Guests})}
+	g := &Gateway{o: o, id: rand.Text(), front: NewServer(ServerOptions{Logger: o.Logger, Guests: o.Guests, Unidentified: o.Unidentified})}
 	g.front.gateway = g
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.SetRoute(r)
@@ -133,6 +133,17 @@ func (g *Gateway) ServeInEpoch(nc net.Conn, epoch redoubt.Epoch) {
 
 // Clients returns the number of connections to an export on this node's address, wherever they are served.
 func (g *Gateway) Clients(export string) int { return g.front.Clients(export) }
+
+// Refusing is like Server.Refusing. It knows the exports as the latest client has found them.
+func (g *Gateway) Refusing() map[string]string { return g.front.Refusing(FromContainer) }
+
+// Readmit is like Server.Readmit, for the clients on this node.
+func (g *Gateway) Readmit(ctx context.Context) (changed bool, err error) {
+	if _, err := g.refreshExports(ctx); err != nil {
+		return false, err
+	}
+	return g.front.Readmit()
+}
 
 // Stop begins to disconnect all clients, at a request boundary if possible.
 func (g *Gateway) Stop() { g.cancel() }

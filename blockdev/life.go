@@ -14,6 +14,7 @@ import (
 // handed over.
 func (c *conn) run() {
 	defer func() { c.srv.guests.leave(c.who, c.export.Era, c.goodbye) }()
+	defer func() { c.srv.unidentified.leave(c.record, c.goodbye) }()
 	defer func() {
 		if c.release != nil {
 			c.release()

@@ -82,6 +82,9 @@ type ServerOptions struct {
 	Guests string
 	// Shared reports whether several clients may write to a disk. Default: only one may.
 	Shared func() bool
+	// Unidentified is the file in which the server records the eras that unidentified clients know.
+	// Default: such clients are always admitted.
+	Unidentified string
 }
 
 func (o *ServerOptions) setDefaults() {
@@ -105,6 +108,8 @@ type Server struct {
 
 	reads  *budget
 	guests *guests // nil: nobody is remembered
+
+	unidentified *unidentified // may be nil
 
 	gateway *Gateway // if not nil, it serves the clients
 
@@ -135,6 +140,7 @@ func NewServer(o ServerOptions) *Server {
 	o.setDefaults()
 	s := &Server{o: o, log: o.Logger, stop: make(chan struct{}), reads: newBudget(o.ReadMemory), guests: openGuests(o.Guests, o.Logger), exports: make(map[string]Export),
 		listeners: make(map[net.Listener]bool), conns: make(map[*conn]bool), lastWriter: make(map[string]identity), parked: make(map[string]rival)}
+	s.unidentified = openUnidentified(o.Unidentified, o.Logger)
 	if s.guests != nil && s.guests.upgraded {
 		s.ExemptReturningClients()
 	}

@@ -40,6 +40,21 @@ func (g *Group) Shared() bool { return g.exports.shared() }
 // WriterConflict describes a disk that several clients write to, or try to.
 func (g *Group) WriterConflict() blockdev.WriterConflict { return g.exports.server.WriterConflict() }
 
+// RefusedNames returns, for each disk whose bare export name is refused to unidentified clients, the name
+// that admits them. It is empty while this host is not the writer.
+func (g *Group) RefusedNames() map[string]string {
+	switch {
+	case g.Role().Mode != ModeWriter:
+		return nil
+	case g.exports.remote().Addr == nil:
+		return g.exports.server.Refusing(blockdev.FromContainer)
+	}
+	return g.exports.server.Refusing(blockdev.FromContainer, blockdev.FromTCP)
+}
+
+// ReadmitClients is blockdev.Server.Readmit.
+func (g *Group) ReadmitClients() (changed bool, err error) { return g.exports.server.Readmit() }
+
 // Users says who on this host uses a disk, and whether none of the group's hooks
 // prepares those users for a planned failover. A script is taken to know what it does.
 func (g *Group) Users(disk string) (u blockdev.Users, unfrozen bool) {

@@ -22,7 +22,12 @@ type oldClient struct {
 
 func (g *Group) client(t *testing.T, export string) (*oldClient, error) {
 	t.Helper()
-	nc, err := net.Dial("unix", g.exports.socket)
+	return connectOld(t, "unix", g.exports.socket, export)
+}
+
+func connectOld(t *testing.T, network, address, export string) (*oldClient, error) {
+	t.Helper()
+	nc, err := net.Dial(network, address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -268,4 +273,51 @@ func TestWriterIsReportedOnlyOnceClientsCanConnect(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.mustWrite("after the cancelled failover")
+}
+
+// A client over TCP cannot be recognised, so all of them are refused while an old one could come back.
+func TestTCPClientsOfBeforeAFailover(t *testing.T) {
+	cfg := nbdConfig(t, "127.0.0.1:0")
+	h, g := openOne(t, cfg)
+	defer func() { h.Close() }()
+	restart := func() {
+		t.Helper()
+		if err := h.Close(); err != nil {
+			t.Fatal(err)
+		}
+		h, g = openOne(t, cfg)
+	}
+	expect := func(what, export string, admitted bool) {
+		t.Helper()
+		c, err := connectOld(t, "tcp", g.exports.remote().Addr.String(), export)
+		if admitted != (err == nil) {
+			t.Fatalf("%s: connecting to %q: %v", what, export, err)
+		}
+		if admitted {
+			c.mustWrite(what)
+		}
+	}
+	expect("at first", "d1", true)
+	restart()
+	expect("after a restart in the same generation", "d1", true)
+	restart() // The client is cut off before the generation ends.
+	failOverAndBack(t, g, func(what string) { expect(what, "d1", false) })
+	expect("after the failback", "d1", false)
+	restart()
+	expect("after a restart", "d1", false)
+	expect("a new client", g.RefusedNames()["d1"], true)
+	if _, err := g.client(t, "d1"); err != nil {
+		t.Fatalf("a new local client: %v", err)
+	}
+
+	if changed, err := g.ReadmitClients(); !changed || err != nil {
+		t.Fatalf("readmitting: changed %t, %v", changed, err)
+	}
+	restart()
+	expect("once readmitted", "d1", true)
+	if changed, err := g.ReadmitClients(); changed || err != nil || len(g.RefusedNames()) > 0 {
+		t.Fatalf("readmitting again: changed %t, %v, refused %v", changed, err, g.RefusedNames())
+	}
+	failOverAndBack(t, g, func(string) {})
+	expect("after the next failback", "d1", false)
 }

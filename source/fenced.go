@@ -40,6 +40,9 @@ func (m fenced) enter(w ship.Welcome) error {
 	nameless := w.UUID != "" && w.UUID != m.authority.uuid() // the folder of the group was lost
 	newJournal := r.Epoch == 1 && m.contact.strangerTo(w)
 	r.Unrelated = r.Unrelated || nameless || newJournal
+	if nameless || newJournal { // The clients of the host that this one replaces are not on record.
+		m.exports.server.ExpectOldClients()
+	}
 	if nameless {
 		if err := m.authority.amend(r); err != nil { // first: afterwards the UUID does not tell
 			return err

@@ -40,7 +40,8 @@ type port struct {
 // prepare makes the server, which no client reaches yet.
 func (x *exports) prepare() error {
 	guests := filepath.Join(x.host.RunDir, string(x.cfg.Name)+".clients")
-	x.server = blockdev.NewServer(blockdev.ServerOptions{Logger: x.log, ReadMemory: x.cfg.ReadMemory, Guests: guests, Shared: x.shared})
+	unidentified := filepath.Join(x.host.DataDir, string(x.cfg.Name)+".unidentified") // It outlives the group, as its clients may.
+	x.server = blockdev.NewServer(blockdev.ServerOptions{Logger: x.log, ReadMemory: x.cfg.ReadMemory, Guests: guests, Unidentified: unidentified, Shared: x.shared})
 	x.noteUpgrade()
 	for _, v := range x.disks.Volumes() {
 		if err := x.add(v); err != nil {

@@ -377,29 +377,30 @@ func (*PointSpec_LatestCrash) isPointSpec_At() {}
 
 // Disk is a protected or exported disk.
 type Disk struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Id             uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name           string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Size           uint64                 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
-	Path           string                 `protobuf:"bytes,4,opt,name=path,proto3" json:"path,omitempty"`     // backing image or device at the source; empty at a target
-	Socket         string                 `protobuf:"bytes,5,opt,name=socket,proto3" json:"socket,omitempty"` // NBD unix socket; empty if the disk is not exported here
-	Export         string                 `protobuf:"bytes,6,opt,name=export,proto3" json:"export,omitempty"` // NBD export name on that socket
-	Uri            string                 `protobuf:"bytes,7,opt,name=uri,proto3" json:"uri,omitempty"`       // nbd+unix:///EXPORT?socket=SOCKET
-	ReadOnly       bool                   `protobuf:"varint,8,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
-	ReadOnlyReason string                 `protobuf:"bytes,9,opt,name=read_only_reason,json=readOnlyReason,proto3" json:"read_only_reason,omitempty"`
-	Clients        uint32                 `protobuf:"varint,10,opt,name=clients,proto3" json:"clients,omitempty"`                                     // connected NBD clients, and iSCSI initiators that are logged in
-	Figures        *DiskFigures           `protobuf:"bytes,11,opt,name=figures,proto3" json:"figures,omitempty"`                                      // unset if the disk is not served here
-	RemoteUri      string                 `protobuf:"bytes,12,opt,name=remote_uri,json=remoteUri,proto3" json:"remote_uri,omitempty"`                 // nbds://HOST:PORT/EXPORT for clients with a certificate, or nbd:// on the loopback; empty: only the unix socket
-	Joining        *JoinProgress          `protobuf:"bytes,13,opt,name=joining,proto3" json:"joining,omitempty"`                                      // at the source: the disk is being added, and points do not have it yet; unset otherwise
-	Programs       []string               `protobuf:"bytes,14,rep,name=programs,proto3" json:"programs,omitempty"`                                    // of this host that are connected, as far as they are known; in answers of ListExports
-	Mounts         []string               `protobuf:"bytes,15,rep,name=mounts,proto3" json:"mounts,omitempty"`                                        // where this host has file systems of the disk, as far as that is known; in answers of ListExports
-	Unfrozen       bool                   `protobuf:"varint,16,opt,name=unfrozen,proto3" json:"unfrozen,omitempty"`                                   // it is in use, and no hook freezes it for a planned failover; in answers of ListExports
-	UnknownClients uint32                 `protobuf:"varint,17,opt,name=unknown_clients,json=unknownClients,proto3" json:"unknown_clients,omitempty"` // those of clients whose program is not known, over TCP or from a container; in answers of ListExports
-	Devices        []string               `protobuf:"bytes,18,rep,name=devices,proto3" json:"devices,omitempty"`                                      // block devices and files of nbdfuse that may show the disk on a protected host; in answers of ListExports
-	Flushes        bool                   `protobuf:"varint,19,opt,name=flushes,proto3" json:"flushes,omitempty"`                                     // true in answers of ListExports: mounted file systems are flushed before a move
-	Share          *Share                 `protobuf:"bytes,20,opt,name=share,proto3" json:"share,omitempty"`                                          // unset unless these disks are shared over iSCSI
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Id              uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name            string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Size            uint64                 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
+	Path            string                 `protobuf:"bytes,4,opt,name=path,proto3" json:"path,omitempty"`     // backing image or device at the source; empty at a target
+	Socket          string                 `protobuf:"bytes,5,opt,name=socket,proto3" json:"socket,omitempty"` // NBD unix socket; empty if the disk is not exported here
+	Export          string                 `protobuf:"bytes,6,opt,name=export,proto3" json:"export,omitempty"` // NBD export name on that socket
+	Uri             string                 `protobuf:"bytes,7,opt,name=uri,proto3" json:"uri,omitempty"`       // nbd+unix:///EXPORT?socket=SOCKET
+	ReadOnly        bool                   `protobuf:"varint,8,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	ReadOnlyReason  string                 `protobuf:"bytes,9,opt,name=read_only_reason,json=readOnlyReason,proto3" json:"read_only_reason,omitempty"`
+	Clients         uint32                 `protobuf:"varint,10,opt,name=clients,proto3" json:"clients,omitempty"`                                         // connected NBD clients, and iSCSI initiators that are logged in
+	Figures         *DiskFigures           `protobuf:"bytes,11,opt,name=figures,proto3" json:"figures,omitempty"`                                          // unset if the disk is not served here
+	RemoteUri       string                 `protobuf:"bytes,12,opt,name=remote_uri,json=remoteUri,proto3" json:"remote_uri,omitempty"`                     // nbds://HOST:PORT/EXPORT for clients with a certificate, or nbd:// on the loopback; empty: only the unix socket
+	Joining         *JoinProgress          `protobuf:"bytes,13,opt,name=joining,proto3" json:"joining,omitempty"`                                          // at the source: the disk is being added, and points do not have it yet; unset otherwise
+	Programs        []string               `protobuf:"bytes,14,rep,name=programs,proto3" json:"programs,omitempty"`                                        // of this host that are connected, as far as they are known; in answers of ListExports
+	Mounts          []string               `protobuf:"bytes,15,rep,name=mounts,proto3" json:"mounts,omitempty"`                                            // where this host has file systems of the disk, as far as that is known; in answers of ListExports
+	Unfrozen        bool                   `protobuf:"varint,16,opt,name=unfrozen,proto3" json:"unfrozen,omitempty"`                                       // it is in use, and no hook freezes it for a planned failover; in answers of ListExports
+	UnknownClients  uint32                 `protobuf:"varint,17,opt,name=unknown_clients,json=unknownClients,proto3" json:"unknown_clients,omitempty"`     // those of clients whose program is not known, over TCP or from a container; in answers of ListExports
+	Devices         []string               `protobuf:"bytes,18,rep,name=devices,proto3" json:"devices,omitempty"`                                          // block devices and files of nbdfuse that may show the disk on a protected host; in answers of ListExports
+	Flushes         bool                   `protobuf:"varint,19,opt,name=flushes,proto3" json:"flushes,omitempty"`                                         // true in answers of ListExports: mounted file systems are flushed before a move
+	Share           *Share                 `protobuf:"bytes,20,opt,name=share,proto3" json:"share,omitempty"`                                              // unset unless these disks are shared over iSCSI
+	NewClientExport string                 `protobuf:"bytes,21,opt,name=new_client_export,json=newClientExport,proto3" json:"new_client_export,omitempty"` // at the source, while `export` is refused over TCP or from containers: the name that admits a new client; in answers of ListExports
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Disk) Reset() {
@@ -570,6 +571,13 @@ func (x *Disk) GetShare() *Share {
 		return x.Share
 	}
 	return nil
+}
+
+func (x *Disk) GetNewClientExport() string {
+	if x != nil {
+		return x.NewClientExport
+	}
+	return ""
 }
 
 type GetStatusRequest struct {
@@ -9701,7 +9709,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"latest_app\x18P \x01(\bH\x00R\tlatestApp\x12#\n" +
 	"\flatest_crash\x18Q \x01(\bH\x00R\vlatestCrash\x12\"\n" +
 	"\flatest_clean\x18\x82\x01 \x01(\bR\vlatestCleanB\x04\n" +
-	"\x02at\"\xe3\x04\n" +
+	"\x02at\"\x8f\x05\n" +
 	"\x04Disk\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -9724,7 +9732,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x0funknown_clients\x18\x11 \x01(\rR\x0eunknownClients\x12\x18\n" +
 	"\adevices\x18\x12 \x03(\tR\adevices\x12\x18\n" +
 	"\aflushes\x18\x13 \x01(\bR\aflushes\x12-\n" +
-	"\x05share\x18\x14 \x01(\v2\x17.redoubt.admin.v1.ShareR\x05share\"(\n" +
+	"\x05share\x18\x14 \x01(\v2\x17.redoubt.admin.v1.ShareR\x05share\x12*\n" +
+	"\x11new_client_export\x18\x15 \x01(\tR\x0fnewClientExport\"(\n" +
 	"\x10GetStatusRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\xe9\x02\n" +
 	"\x11GetStatusResponse\x12.\n" +

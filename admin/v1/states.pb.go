@@ -131,6 +131,7 @@ func (x *PauseGroupResponse) GetJournalLastsSeconds() float64 {
 type ResumeGroupRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Clients       bool                   `protobuf:"varint,2,opt,name=clients,proto3" json:"clients,omitempty"` // readmit unidentified NBD clients on this computer, and leave replication as it is; the response has no outcome
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -170,6 +171,13 @@ func (x *ResumeGroupRequest) GetGroup() string {
 		return x.Group
 	}
 	return ""
+}
+
+func (x *ResumeGroupRequest) GetClients() bool {
+	if x != nil {
+		return x.Clients
+	}
+	return false
 }
 
 type ResumeGroupResponse struct {
@@ -918,9 +926,10 @@ const file_admin_v1_states_proto_rawDesc = "" +
 	"\x12PauseGroupResponse\x128\n" +
 	"\aoutcome\x18\x01 \x01(\v2\x1e.redoubt.admin.v1.GroupOutcomeR\aoutcome\x127\n" +
 	"\x15journal_lasts_seconds\x18\x02 \x01(\x01H\x00R\x13journalLastsSeconds\x88\x01\x01B\x18\n" +
-	"\x16_journal_lasts_seconds\"*\n" +
+	"\x16_journal_lasts_seconds\"D\n" +
 	"\x12ResumeGroupRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"O\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
+	"\aclients\x18\x02 \x01(\bR\aclients\"O\n" +
 	"\x13ResumeGroupResponse\x128\n" +
 	"\aoutcome\x18\x01 \x01(\v2\x1e.redoubt.admin.v1.GroupOutcomeR\aoutcome\"\x80\x01\n" +
 	"\x15UnprotectGroupRequest\x12\x14\n" +

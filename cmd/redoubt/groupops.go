@@ -40,9 +40,23 @@ unreachable.`,
 }
 
 func resumeCommand(a *app) *cobra.Command {
-	return groupCall(a, "resume GROUP", "resume paused replication", "", (*admin.Client).ResumeGroup,
-		func(g string) *adminv1.ResumeGroupRequest { return &adminv1.ResumeGroupRequest{Group: g} },
-		func(w io.Writer, r *adminv1.ResumeGroupResponse) { printOutcome(w, r.Outcome) })
+	var clients bool
+	c := groupCall(a, "resume GROUP", "resume paused replication, or readmit NBD clients after a failover",
+		`After a failover or failback, NBD clients that use TCP or run in a container are refused if one from
+before could still be running. Stop or restart all of them, and then run this command with --clients
+on the computer that they connect to. An old client that still runs would corrupt the disk.`, (*admin.Client).ResumeGroup,
+		func(g string) *adminv1.ResumeGroupRequest {
+			return &adminv1.ResumeGroupRequest{Group: g, Clients: clients}
+		},
+		func(w io.Writer, r *adminv1.ResumeGroupResponse) {
+			if r.Outcome == nil {
+				fmt.Fprintln(w, "clients that use TCP or run in a container are admitted")
+				return
+			}
+			printOutcome(w, r.Outcome)
+		})
+	c.Flags().BoolVar(&clients, "clients", false, "readmit unidentified NBD clients, and leave replication as it is")
+	return c
 }
 
 func protectCommand(a *app) *cobra.Command {

@@ -2,6 +2,7 @@ package export
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"net"
 	"path/filepath"
@@ -164,7 +165,8 @@ func (ad *addresses) openSocket(g catalog.Group, route blockdev.Route) error {
 	flush := func(ctx context.Context, users []blockdev.Users) (func(), []string) {
 		return ad.flusher.Flush(ctx, users)
 	}
-	o := blockdev.GatewayOptions{Name: g.UUID, Node: ad.o.ID, Dial: ad.dialNode, Flush: flush, Guests: filepath.Join(ad.o.RunDir, string(g.ID)+".clients"), Logger: ad.o.Logger.With("group", string(g.ID))}
+	files := filepath.Join(ad.o.RunDir, string(g.ID))
+	o := blockdev.GatewayOptions{Name: g.UUID, Node: ad.o.ID, Dial: ad.dialNode, Flush: flush, Guests: files + ".clients", Unidentified: files + ".unidentified", Logger: ad.o.Logger.With("group", string(g.ID))}
 	a := &address{Gateway: blockdev.NewGateway(o, route), listener: l, uuid: g.UUID, epoch: g.Epoch}
 	ad.sockets[g.ID] = a
 	go accept(l, a.Serve, o.Logger)
@@ -226,4 +228,23 @@ func (ad *addresses) AddressClients(g catalog.Group, disk string) int {
 		return gateway.Clients(disk)
 	}
 	return 0
+}
+
+// RefusedNames is blockdev.Gateway.Refusing for this node's socket of a group, if it has one.
+func (ad *addresses) RefusedNames(g catalog.Group) map[string]string {
+	if gateway := ad.gateway(g.UUID); gateway != nil {
+		return gateway.Refusing()
+	}
+	return nil
+}
+
+// ReadmitClients is blockdev.Gateway.Readmit for this node's socket of a group.
+func (ad *addresses) ReadmitClients(ctx context.Context, id redoubt.GroupID) (changed bool, err error) {
+	g, _ := ad.o.Node.Catalog().Group(id)
+	gateway := ad.gateway(g.UUID)
+	if gateway == nil {
+		return false, &redoubt.Error{Op: "readmit the clients of group", Object: string(id), Err: fmt.Errorf("this node does not serve its disks: %w", redoubt.ErrState),
+			Hint: "run the command on the host that serves them"}
+	}
+	return gateway.Readmit(ctx)
 }

@@ -69,7 +69,7 @@ func flushedAndCutOff(x *adminv1.Export, d *adminv1.Disk) []*adminv1.Consequence
 		effect = " after flushing the file systems, so running applications fail"
 	}
 	if d.UnknownClients > 0 {
-		hint += "; clients that use TCP or run in a container reconnect automatically after the failback unless you stop them"
+		hint += "; otherwise, all clients that use TCP or run in a container are refused afterwards, until you readmit them"
 	}
 	return cutOff(x, d, "a failover or failback disconnects these clients"+effect, hint)
 }

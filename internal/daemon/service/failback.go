@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/restore/receipt"
 	"github.com/redoubt-dr/redoubt/internal/share/sharing"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
@@ -65,6 +66,8 @@ func (s *failovers) Failback(ctx context.Context, r *adminv1.FailbackRequest) (*
 	}
 	shares := s.awaitHostShares(ctx, redoubt.GroupID(r.GetGroup()), disks)
 	warnings = append(warnings, sharing.Warnings(shares)...)
+	host, _ := states.Writer(f.Writer).Host()
+	warnings = append(warnings, refusalWarnings(host, redoubt.GroupID(r.GetGroup()), disks)...)
 	j, _ := s.target.Node.Catalog().Job(redoubt.GroupID(r.GetGroup()), f.Job)
 	warnings = append(warnings, admin.UnflushedWarnings(target.Unflushed(s.target.Node.Catalog(), j))...)
 	return &adminv1.FailbackResponse{Warnings: warnings, Shares: shares, Position: admin.FromPosition(f.Position), Epoch: uint64(f.Epoch),

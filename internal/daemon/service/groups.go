@@ -56,8 +56,11 @@ func (s *groups) PauseGroup(ctx context.Context, r *adminv1.PauseGroupRequest) (
 	return out, nil
 }
 
-// ResumeGroup goes on where a pause began.
+// ResumeGroup goes on where a pause began, or readmits NBD clients.
 func (s *groups) ResumeGroup(ctx context.Context, r *adminv1.ResumeGroupRequest) (*adminv1.ResumeGroupResponse, error) {
+	if r.GetClients() {
+		return &adminv1.ResumeGroupResponse{}, s.readmitClients(ctx, redoubt.GroupID(r.GetGroup()))
+	}
 	o, _, err := s.operate(ctx, r.GetGroup(), catalog.OpResume, "", false)
 	return &adminv1.ResumeGroupResponse{Outcome: o}, err
 }

@@ -163,6 +163,9 @@ func (s *assessor) groupHealth(g *adminv1.Group, relays []*adminv1.Relay, more [
 		}
 		more = slices.Concat(more, s.target.detectionReasons(id), s.waitingForHost(g), s.leftovers(id), s.noNewPoints(id), s.healing(id), s.unfit(id), s.lostRunner(id), missingStandby(g), s.weakStandby(id),
 			fromTroubles(s.target.Store.Clocks(id)), fromTroubles(s.target.Store.Share(id)), s.unreachable(id), s.target.Guests.GroupHealth(id), s.target.Shares.Health(id), s.secondProductionWriter(id))
+		if known, ok := s.target.Node.Catalog().Group(id); ok {
+			more = append(more, refusedClients(s.node.Name, id, s.target.Exports.RefusedNames(known))...)
+		}
 	} else if sg := protectedHere(s.source, id); sg != nil {
 		if g.GetReadOnly() && onlyLeaseExpired(sg.Status()) {
 			first = append(first, health.LeaseExpired.New(leaseExpired))
@@ -173,7 +176,7 @@ func (s *assessor) groupHealth(g *adminv1.Group, relays []*adminv1.Relay, more [
 		if dir, full := sg.JournalCannotGrow(); full {
 			first = append(first, health.JournalNoRoom.New(dir))
 		}
-		more = slices.Concat(more, s.node.Shares.Health(sg), secondWriter(sg.WriterConflict()))
+		more = slices.Concat(more, s.node.Shares.Health(sg), secondWriter(sg.WriterConflict()), refusedClients(s.node.Name, id, sg.RefusedNames()))
 		r := sg.Role()
 		b.Open, b.Replaced = sg.Open(), r.Replaced && r.Mode == source.ModeWriter
 		b.Replica = r.Mode == source.ModeReplica

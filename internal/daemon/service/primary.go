@@ -266,8 +266,11 @@ func (s *primary) exports(want redoubt.GroupID) []*adminv1.Export {
 		if want != "" && st.ID != want {
 			continue
 		}
-		disks := s.disks(st)
+		disks, refused := s.disks(st), g.RefusedNames()
 		for _, d := range disks {
+			if name := refused[d.Name]; name != "" {
+				d.NewClientExport, d.RemoteUri = name, remoteURI(name, st.Remote, s.node.Advertise)
+			}
 			u, unfrozen := g.Users(d.Name)
 			unfrozen = unfrozen && machineAtHome(g).GetName() == "" // a guest is shut down
 			d.Programs, d.Mounts, d.UnknownClients, d.Unfrozen = u.Programs, u.Mounts, uint32(u.Unknown), unfrozen

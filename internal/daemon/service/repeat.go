@@ -113,7 +113,7 @@ func (t *Target) groupResultInPlace(request any, missing bool) bool {
 	case *adminv1.PauseGroupRequest:
 		return g.State == catalog.StatePaused
 	case *adminv1.ResumeGroupRequest:
-		return replicates || g.State == catalog.StateReverseReplicating
+		return !q.GetClients() && (replicates || g.State == catalog.StateReverseReplicating)
 	case *adminv1.ProtectGroupRequest:
 		return replicates
 	case *adminv1.UnprotectGroupRequest:

@@ -276,6 +276,9 @@ var (
 	WriterRefused = SecondWriter.variant(Warning,
 		"the writes of {clients} to disk {disk} are refused, because another client was already writing to it",
 		"stop or unmount that client; it can write if it connects again after the other writer has stopped")
+	ClientsRefused = define("clients-refused", Warning, "docs/guides/attach.md",
+		"{host} refuses clients that ask for disk {disk} over TCP or from a container, because one from before the failover could corrupt the disk with its outdated cache",
+		"stop or restart all such clients, and then run `redoubt group resume {group} --clients` on {host}. Until then, a new client can use the export name {export}")
 	SecondHost = define("second-host", Critical, troubleshooting,
 		"{description}", "")
 	GroupWaiting = define("group-waiting", Warning, "docs/emergency/replace-host.md",
