@@ -97,11 +97,13 @@ func moveGuardsImages(b *hypervisorBed) {
 	b.must(b.site.Source.Start())
 	b.answers(b.site.Source)
 
-	// Without the program the hook blocks nothing, and vm protect repairs it.
+	// Without the program the hook compares only paths, and vm protect repairs it.
 	script, err := os.ReadFile(b.home.Path(libvirtHook))
 	b.must(err)
 	b.must(os.WriteFile(b.home.Path(libvirtHook), []byte(strings.Replace(string(script), "redoubt' --socket", "gone' --socket", 1)), 0o755))
+	b.starts("direct", "program has failed")
 	b.starts("tw-gpu", "")
+	b.starts("unrelated", "")
 	m.move("protect", "--no-wait")
 	b.starts("tw-gpu", "--forget-originals")
 	m.move("protect", "--no-wait", "--forget-originals")

@@ -22,8 +22,8 @@ const hookPath = "/etc/libvirt/hooks/qemu.d/redoubt"
 // RefusalPrefix begins the output by which `redoubt vm hook` refuses a start.
 const RefusalPrefix = "Redoubt refuses the start: "
 
-// hookScript returns the hook. It fails only on an explicit refusal, so a program that is missing,
-// crashes or hangs blocks no machine. It can fail only on "prepare", which precedes every
+// hookScript returns the hook. If the program is missing, crashes or hangs, the script decides by
+// itself, with fallbackScript. It can fail only on "prepare", which precedes every
 // start and restore: a hook that failed on "reconnect" would have libvirt kill a running machine.
 func hookScript(program, socket, records string) string {
 	return fmt.Sprintf(`#!/bin/sh
@@ -31,15 +31,17 @@ func hookScript(program, socket, records string) string {
 # It keeps domains from starting on the disks of a protected machine, or on its old images.
 # It also removes Redoubt's bitmaps from images where they would prevent a revert to a snapshot.
 [ "$2" = prepare ] || [ "$2" = release ] || exit 0
-answer=$(timeout -s KILL 20 %s --socket %s vm hook %s 2>/dev/null) || exit 0
+records=%s prefix=%s xml=$(cat)
+%s
+answer=$(printf '%%s\n' "$xml" | timeout -s KILL 20 %s --socket %s vm hook "$records" 2>/dev/null) || answer=$(fallback)
 [ "$2" = prepare ] || exit 0
 case $answer in
-%s*)
+"$prefix"*)
 	printf '%%s\n' "$answer" >&2
 	exit 1
 	;;
 esac
-`, shell.Quote(program), shell.Quote(socket), shell.Quote(records), shell.Quote(RefusalPrefix))
+`, shell.Quote(records), shell.Quote(RefusalPrefix), fallbackScript, shell.Quote(program), shell.Quote(socket))
 }
 
 // updateHook installs the hook if a machine of this host needs it, and deletes it otherwise.
@@ -66,7 +68,10 @@ func (h *Host) writeHook(ctx context.Context) error {
 	// This file exists once libvirt has been told about the hook.
 	loaded := filepath.Join(h.records, "hook.loaded")
 	if len(records) == 0 && len(gateFiles(h.records, "")) == 0 {
-		return errors.Join(removeFile(loaded), removeFile(hookPath))
+		return errors.Join(removeFile(loaded), removeFile(hookPath), removeFile(filepath.Join(h.records, fallbackList)))
+	}
+	if err := writeFallbackList(h.records, records); err != nil {
+		return err
 	}
 	program, err := h.program()
 	if err != nil {

@@ -35,6 +35,39 @@ func TestHookFailsOnlyOnARefusal(t *testing.T) {
 	}
 }
 
+func TestHookWithoutTheProgram(t *testing.T) {
+	records := filepath.Join(t.TempDir(), "it's here")
+	must(t, os.Mkdir(records, 0o700))
+	must(t, os.WriteFile(filepath.Join(records, "away.group-web"+gateSuffix), []byte("it has failed over\n"), 0o600))
+	must(t, os.WriteFile(filepath.Join(records, "home.group-db"+gateSuffix), nil, 0o600))
+	must(t, writeFallbackList(records, map[string]record{"own": {
+		Protection: &protection{Socket: "/run/web.sock", Images: []string{"/srv/r&d.img"}},
+		Originals:  []original{{Path: "/srv/old.qcow2"}},
+	}}))
+	const export = "<source protocol='nbd' name='vda'>\n<host transport='unix' socket='/run/web.sock'/>\n</source>"
+	for _, c := range []struct {
+		name, uuid, disk string
+		refused          bool
+	}{
+		{"unrelated", "other", "<source file='/srv/old.qcow2.copy'/>", false},
+		{"own export", "own", export, false},
+		{"another's export", "other", export, true},
+		{"protected image", "own", "<source file='/srv/r&amp;d.img'/>", true},
+		{"original", "other", "<source file='/srv/old.qcow2'/>\n<backingStore/>", true},
+		{"read-only original", "other", "<source file='/srv/old.qcow2'/>\n<readonly/>", false},
+		{"overlay on the original", "other", "<source file='/srv/top'/>\n<backingStore type='file'>\n<source file='/srv/old.qcow2'/>\n</backingStore>", false},
+		{"failed over", "away", "<source file='/srv/a'/>", true},
+		{"captured", "home", "<source file='/srv/a'/>", false},
+	} {
+		hook := exec.Command("sh", "-c", hookScript("/missing", "/socket", records), "hook", "web", "prepare", "begin", "-")
+		hook.Stdin = strings.NewReader("<domain>\n  <uuid>" + c.uuid + "</uuid>\n<disk type='file'>\n" + c.disk + "\n</disk>\n</domain>\n")
+		out, err := hook.CombinedOutput()
+		if (err != nil) != c.refused || strings.HasPrefix(string(out), RefusalPrefix) != c.refused {
+			t.Errorf("%s: %v, output %q", c.name, err, out)
+		}
+	}
+}
+
 func TestGuardDuringAMove(t *testing.T) {
 	records, image := t.TempDir(), filepath.Join(t.TempDir(), "web.qcow2")
 	must(t, os.WriteFile(image, nil, 0o600))

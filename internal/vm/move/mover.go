@@ -114,9 +114,7 @@ func (m *mover) run(ctx context.Context, d *libvirt.Domain, way direction) (err 
 	if m.options.recorded != nil {
 		m.options.recorded()
 	}
-	if way == protect {
-		m.updateHook(ctx)
-	}
+	m.updateHook(ctx)
 	m.passed("planned")
 	if err := inOrder(ctx, m.makeImages, carryOut); err != nil {
 		return m.failed(ctx, err)
@@ -132,9 +130,7 @@ func (m *mover) finish(ctx context.Context) error {
 	if err := m.save(); err != nil {
 		return err
 	}
-	if !m.guarded() {
-		m.updateHook(context.WithoutCancel(ctx))
-	}
+	m.updateHook(context.WithoutCancel(ctx))
 	return nil
 }
 

@@ -89,7 +89,7 @@ func (h *Host) ForgetOriginals(ctx context.Context, name string) error {
 		if v.Originals = nil; v.Protection != nil {
 			v.Protection.Left = nil
 		}
-		return v.save()
+		return v.saveOriginals(ctx)
 	})
 }
 
@@ -132,7 +132,7 @@ func (h *Host) DeleteOriginals(ctx context.Context, name string, confirm func(pa
 			v.report.Say("deleted %s", o.Path)
 			return true
 		})
-		return v.save()
+		return v.saveOriginals(ctx)
 	})
 }
 
@@ -236,4 +236,13 @@ func (h *Host) filesOf(ctx context.Context, k libvirtxml.DomainDisk) (files []st
 		files = append(files, layer.Filename)
 	}
 	return files, err
+}
+
+// saveOriginals saves the record, and updates the hook's list of guarded images.
+func (v *lockedVM) saveOriginals(ctx context.Context) error {
+	err := v.save()
+	if err == nil && v.guarded() {
+		v.updateHook(ctx)
+	}
+	return err
 }
