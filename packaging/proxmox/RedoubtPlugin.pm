@@ -16,6 +16,7 @@ use JSON qw(decode_json);
 use base qw(PVE::Storage::Plugin);
 
 our $DIRECTORY = '/run/redoubt-volumes';
+our $CONFIGURATIONS = '/etc/pve/qemu-server';
 my $NAME = qr/vm-([1-9][0-9]*)-[A-Z2-7]{16}-[a-z]+[0-9]+/;
 
 # This module is written for versions 12 to 17 of the storage interface.
@@ -66,8 +67,21 @@ sub qemu_blockdev_options {
     };
 }
 
+# A migration would copy the disks to a storage that is not replicated. Proxmox has no hook for it, but it
+# locks the VM and then asks for the size of each local volume, before it copies anything.
+sub refuse_migration {
+    my ($vmid) = @_;
+    open(my $file, '<', "$CONFIGURATIONS/$vmid.conf") or return; # the VM is being created
+    while (my $line = <$file>) {
+        last if $line =~ /\A\[/; # a snapshot, or pending changes
+        die "VM $vmid cannot migrate, because Redoubt would no longer replicate its disks\n" if $line =~ /\Alock:\s*migrate\s*\z/;
+    }
+    return;
+}
+
 sub volume_size_info {
     my ($class, $scfg, $storeid, $volname) = @_;
+    refuse_migration(($class->parse_volname($volname))[2]);
     my $size = $class->describe($volname)->{size};
     return wantarray ? ($size, 'raw', 0, undef) : $size;
 }
