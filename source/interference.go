@@ -58,6 +58,8 @@ type interference struct {
 	store string // ID of the folder of groups
 	start uint64 // the number of this start; 0 before begin and after close
 
+	powerCuts PowerCuts // set by begin
+
 	recorded    imageState  // as last stored; guarded by inspecting after begin
 	spare       trace       // likewise
 	savedDoubts spareDoubts // likewise

@@ -7,6 +7,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/base/imagewatch"
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 	"github.com/redoubt-dr/redoubt/internal/disk/trust"
 )
 
@@ -22,6 +23,27 @@ type imageState struct {
 	Images map[redoubt.DiskID]imageRecord `json:"images"`
 	// StartIDs has the random IDs of the last keptStarts starts, by their numbers.
 	StartIDs map[uint64]uint32 `json:"start_ids,omitempty"`
+	PowerCuts
+}
+
+// PowerCuts counts the times that this host went down while a group was open, as in a power cut or a
+// kernel crash. Each may have lost acknowledged writes that were not flushed.
+type PowerCuts struct {
+	Count int `json:"power_cuts,omitempty"`
+	// Recent says that the last one ended the boot before Boot.
+	Recent bool   `json:"recent_power_cut,omitempty"`
+	Boot   string `json:"boot,omitempty"`
+}
+
+// powerCutsAt returns the count for the start that follows s.
+func (s imageState) powerCutsAt(boot string) PowerCuts {
+	switch {
+	case s.Boot == boot:
+		return s.PowerCuts
+	case s.Boot == "" || s.Closed:
+		return PowerCuts{Count: s.Count, Boot: boot}
+	}
+	return PowerCuts{Count: s.Count + 1, Recent: true, Boot: boot}
 }
 
 const keptStarts = 100
@@ -152,7 +174,8 @@ func (in *interference) begin(store string, start uint64) error {
 			ids[n] = id
 		}
 	}
-	in.recorded = imageState{Start: start, StartIDs: ids, Images: map[redoubt.DiskID]imageRecord{}}
+	in.powerCuts = in.recorded.powerCutsAt(sysfs.BootID())
+	in.recorded = imageState{Start: start, StartIDs: ids, PowerCuts: in.powerCuts, Images: map[redoubt.DiskID]imageRecord{}}
 	for id, im := range in.watched() {
 		in.recorded.Images[id] = imageRecord{Trace: in.traceAt(im.Path(), store).Start}
 	}
@@ -234,7 +257,7 @@ func (in *interference) close() error {
 	if err := in.inspect(); err != nil {
 		return err
 	}
-	state := imageState{Start: in.start, StartIDs: in.recorded.StartIDs, Closed: true, Images: map[redoubt.DiskID]imageRecord{}}
+	state := imageState{Start: in.start, StartIDs: in.recorded.StartIDs, PowerCuts: in.powerCuts, Closed: true, Images: map[redoubt.DiskID]imageRecord{}}
 	images := in.watched()
 	for _, d := range in.authority.identity().Disks {
 		im := images[d.ID]

@@ -12,14 +12,15 @@ type Served struct {
 	// group's machine keeps its own disks.
 	Names map[string]string
 	// Writer is false once a failover has stopped or fenced the disks.
-	Writer bool
+	Writer    bool
+	PowerCuts PowerCuts
 }
 
 // Served describes the group's exports. It does not wait for a change of role that is under way.
 func (g *Group) Served() Served {
 	_, stopped := g.authority.stopped()
 	now := g.authority.snapshot()
-	x := Served{Group: g.cfg.Name, UUID: now.id.UUID, Disks: now.id.Disks, Socket: g.exports.socket, Names: map[string]string{}}
+	x := Served{Group: g.cfg.Name, UUID: now.id.UUID, Disks: now.id.Disks, Socket: g.exports.socket, Names: map[string]string{}, PowerCuts: g.interference.powerCuts}
 	if g.servesDisks {
 		x.Writer = now.role.Mode == ModeWriter && !stopped
 		for _, d := range x.Disks {

@@ -42,6 +42,7 @@ type Host struct {
 	files   map[*source.Group]settingsList // those that have been read
 
 	atSite atomic.Pointer[siteDisks] // nil until the site has answered
+	used   sync.Map                  // the names of renamed targets that have had a session
 }
 
 // NewHost returns a Host that does nothing until it is given its groups with Attach.
@@ -101,7 +102,7 @@ func (h *Host) list(context.Context) (luns []lun, known bool) {
 		x := g.Served()
 		for _, d := range x.Disks {
 			if s := list.find(d.ID, false); s != nil && x.Writer {
-				target, serial := identity(x.Group, x.UUID, d.Name, x.Names[d.Name])
+				target, serial := identity(x.Group, x.UUID, d.Name, s.generation(x.Names[d.Name], x.PowerCuts.Count))
 				luns = append(luns, h.o.newLUN(exportKey{group: x.Group}, s, string(s.Secret), x.Socket, x.Names[d.Name], d.Size, target, serial))
 			}
 		}
@@ -162,6 +163,7 @@ func (h *Host) Share(ctx context.Context, g *source.Group, r *adminv1.ShareDiskR
 	if old != nil {
 		present = string(old.Secret)
 	}
+	next.PowerCuts, next.Renewals = x.PowerCuts.Count, old.renewals(x.PowerCuts.Count)
 	secret, generated := chooseSecret(r, present)
 	changes := !next.sameAs(old) || secret != present
 	h.sync(ctx)
@@ -226,12 +228,30 @@ func (h *Host) Health(g *source.Group) (out []health.Reason) {
 	}
 	for _, s := range list {
 		x := g.Served()
-		out = append(out, problems(h.status(g, s), g.Shared())...)
+		st := h.status(g, s)
+		out = append(out, problems(st, g.Shared())...)
+		if h.awaitsLogin(x.PowerCuts, s, st) {
+			out = append(out, health.ShareRenamed.For(x.Group, s.Name, st.Target))
+		}
 		if h.missingAtSite(x.UUID, s) {
 			out = append(out, health.ShareNotAtSite.For(x.Group, s.Name))
 		}
 	}
 	return out
+}
+
+// awaitsLogin reports whether the power cut before this boot has renamed a target, and no initiator has
+// been seen to use the new name.
+func (h *Host) awaitsLogin(cuts source.PowerCuts, s *settings, st Status) bool {
+	renamed := cuts.Recent && s.renewals(cuts.Count) != s.Renewals
+	if !renamed || st.Target == "" {
+		return false
+	}
+	if len(st.Sessions) > 0 {
+		h.used.Store(st.Target, nil)
+	}
+	_, used := h.used.Load(st.Target)
+	return !used
 }
 
 // problems reports a share that has failed, or that has several initiators although its group is not shared.

@@ -41,6 +41,31 @@ type settings struct {
 	Portals map[string]netip.AddrPort `json:"portals,omitempty"`
 	// Revision is when the settings were stored, in Unix nanoseconds. It shows which ones a portal has applied.
 	Revision int64 `json:"revision"`
+
+	// On a host, PowerCuts is its count of power cuts when the settings were stored, and Renewals is
+	// the result of renewals at that time.
+	PowerCuts int `json:"power_cuts,omitempty"`
+	Renewals  int `json:"renewals,omitempty"`
+}
+
+// renewals returns how many of the host's power cuts may have lost writes that the share had acknowledged.
+// Each gives it a new identity, because an initiator that kept running would not notice the loss.
+func (s *settings) renewals(powerCuts int) int {
+	switch {
+	case s == nil:
+		return 0
+	case s.WriteThrough:
+		return s.Renewals
+	}
+	return s.Renewals + powerCuts - s.PowerCuts
+}
+
+// generation returns what identity needs for the share of an NBD export on a host.
+func (s *settings) generation(export string, powerCuts int) string {
+	if n := s.renewals(powerCuts); n != 0 {
+		return fmt.Sprintf("%s renewal %d", export, n)
+	}
+	return export
 }
 
 func invalid(hint, format string, v ...any) error {

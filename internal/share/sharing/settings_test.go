@@ -18,6 +18,25 @@ func TestIdentityNeverChanges(t *testing.T) {
 	}
 }
 
+func TestPowerCutsRenewIdentity(t *testing.T) {
+	const export = "data@one"
+	cached, through := &settings{PowerCuts: 2}, &settings{PowerCuts: 2, WriteThrough: true}
+	if got := cached.generation(export, 2); got != export {
+		t.Errorf("without a power cut: %q", got)
+	}
+	if got := through.generation(export, 3); got != export {
+		t.Errorf("with write-through: %q", got)
+	}
+	renewed := cached.generation(export, 3)
+	if renewed == export || renewed == cached.generation(export, 4) {
+		t.Errorf("after a power cut: %q", renewed)
+	}
+	changed := &settings{PowerCuts: 3, Renewals: cached.renewals(3), WriteThrough: true}
+	if got := changed.generation(export, 4); got != renewed {
+		t.Errorf("after a change to write-through: %q, want %q", got, renewed)
+	}
+}
+
 func TestPortal(t *testing.T) {
 	for _, c := range []struct{ portals, advertise, listen, address string }{
 		{"", "t1.example:7600", "0.0.0.0:3260", "t1.example:3260"},

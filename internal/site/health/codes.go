@@ -554,6 +554,9 @@ var (
 		"the iSCSI share of disk {disk} of a test failover does not work: {cause}", "")
 	SharesUnreadable = ShareFailed.variant(Critical,
 		"no disk of the group is shared over iSCSI: {error}", "")
+	ShareRenamed = define("share-renamed", Warning, "docs/guides/windows.md",
+		"this host went down and may have lost unflushed writes, so disk {disk} is now the iSCSI target {target}, which no server has connected to yet",
+		"restart the server that used the disk, unless it went down too, and connect it to the new target; redoubt export list {group} shows its address")
 	ShareNotAtSite = define("share-not-at-site", Warning, troubleshooting,
 		"disk {disk} would not be shared over iSCSI after a failover, because the secondary site has no initiators for it",
 		"on a node, run `redoubt disk share {group} {disk} --initiator IQN` with the name of the computer that takes over")
