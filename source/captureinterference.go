@@ -74,3 +74,27 @@ func (c *capturer) verifySoon(doubted []string) error {
 	}
 	return err
 }
+
+// editsBookmark names the first point with changes that were made to the images while the machine was off.
+// They are often intended, as with a revert to a snapshot, so they do not count as damage.
+const editsBookmark = "changed-while-off"
+
+// noteEdits remembers that the cut that is about to be read has such changes. The caller holds turn.
+func (c *capturer) noteEdits(cut capture.Cut) {
+	if e, ok := cut.(capture.EditedCut); ok && c.editedAt == nil && e.Edited() {
+		c.editedAt = new(c.journal.Head())
+	}
+}
+
+// markEdits bookmarks the point that was just appended, if edits have changed its content. The caller holds turn.
+func (c *capturer) markEdits(ctx context.Context) {
+	before, head := c.editedAt, c.journal.Head()
+	c.editedAt = nil
+	if before == nil || before.Epoch != head.Epoch || head.LSN <= before.LSN+1 { // The baseline is one record.
+		return
+	}
+	c.log.Warn("another program has changed the VM's images while it was off", "bookmark", editsBookmark)
+	if _, err := c.disks.AppendMark(ctx, redoubt.Bookmark{Name: editsBookmark}, nil); err != nil {
+		c.complain("cannot bookmark the changes to the VM's images", "err", err)
+	}
+}

@@ -1,8 +1,10 @@
 package source
 
 import (
+	"slices"
 	"testing"
 
+	"github.com/redoubt-dr/redoubt/internal/disk/capture/capturetest"
 	"github.com/redoubt-dr/redoubt/internal/disk/trust"
 )
 
@@ -20,6 +22,26 @@ func TestFullReadOfADoubtedDisk(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestEditsOfAStoppedVMAreBookmarked(t *testing.T) {
+	withCaptureBed(t, &cutSite{}, func(b *captureBed) {
+		expect := func(what string, want ...string) {
+			b.settle()
+			b.site.mu.Lock()
+			defer b.site.mu.Unlock()
+			if !slices.Equal(b.site.marks, want) {
+				b.Errorf("%s: the bookmarks are %q", what, b.site.marks)
+			}
+		}
+		b.write("vda", 0, 4096)
+		expect("after a write by the guest")
+		b.vm.SetFaults(capturetest.Faults{Edited: true})
+		b.vm.LoseBitmaps()
+		expect("after an edit that has changed no data")
+		b.write("vda", 0, 4096)
+		expect("after an edit", editsBookmark)
+	})
 }
 
 // The next check comes only when the full read is over.

@@ -69,6 +69,7 @@ type capturer struct {
 	unaffected redoubt.Position // the journal's head at the last one that found nothing
 	urgent     bool             // the machine was down at the last cut, so there is no rate limit and no rest
 	speed      scanMeter
+	editedAt   *redoubt.Position // the journal's head before a cut with edits that no point has yet
 
 	mu       sync.Mutex
 	st       CaptureStatus
@@ -169,6 +170,8 @@ func (c *capturer) pointInTurn(ctx context.Context, steps cutSteps) error {
 	isPoint := err == nil
 	if isPoint && steps.journaled != nil {
 		err = steps.journaled(cut)
+	} else if isPoint {
+		c.markEdits(ctx)
 	}
 	live, _ := cut.(capture.LiveCut) // nothing waits for such a cut to end
 	if cut != nil {
@@ -244,6 +247,7 @@ func (c *capturer) cutOnce(ctx context.Context, steps cutSteps) (capture.Cut, er
 			return cut, err
 		}
 	}
+	c.noteEdits(cut)
 	since := c.since
 	if err := c.noteChanges(ctx, cut, names); err != nil {
 		return cut, err

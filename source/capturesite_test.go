@@ -32,6 +32,7 @@ type cutSite struct {
 	disks   map[redoubt.DiskID]redoubt.Disk // that have joined
 	head    redoubt.Position
 	points  []map[string]capturetest.Content
+	marks   []string         // the names of bookmarks
 	shipped int              // bytes of data
 	lost    []redoubt.Extent // see heal_test.go
 }
@@ -101,6 +102,8 @@ func (st cutStream) Append(delta *ship.Delta, done func(redoubt.Position, error)
 			s.copy.Write(d.Name, data, e.Extent.Off)
 		case e.Kind.Zeroes():
 			s.copy.Write(d.Name, make([]byte, e.Extent.Len), e.Extent.Off)
+		case e.Kind == redoubt.KindBookmark:
+			s.marks = append(s.marks, string(data))
 		case e.Kind == redoubt.KindLeave:
 			delete(s.disks, d.ID)
 		case e.Kind.Shapes():

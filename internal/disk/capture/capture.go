@@ -106,6 +106,13 @@ type LiveCut interface {
 // A StoppedCut is a Cut of a machine that is off, so reading it slows no guest down.
 type StoppedCut interface{ Stopped() }
 
+// An EditedCut is a Cut that can tell whether another program has written to the images.
+type EditedCut interface {
+	// Edited reports whether the images were touched since the earlier cut, although the machine has
+	// stayed off. Their content may be the same.
+	Edited() bool
+}
+
 // Reader reads a disk as its guest sees it. Its methods may be called concurrently.
 type Reader interface {
 	Size() uint64

@@ -39,6 +39,8 @@ type vmBase struct {
 	hypervisor hypervisorOps
 	storage    *storage.Host
 	freeze     atomic.Pointer[record] // nil unless the guest is meant to be frozen
+	// stayedOff says that each call of Interference since the last cut has found the VM off.
+	stayedOff atomic.Bool
 }
 
 // hypervisorOps is what vmBase needs from the type that embeds it.

@@ -105,6 +105,7 @@ func (m *Machine) inspectOrRecall(ctx context.Context, disks []string) (*domain,
 // Interference implements capture.Watcher.
 func (m *Machine) Interference(ctx context.Context, disks []string) (found capture.Interference, err error) {
 	d, err := m.inspectOrRecall(ctx, disks)
+	m.noteActivity(d)
 	if err != nil {
 		return found, err
 	}

@@ -222,6 +222,10 @@ func (p *Proxmox) ForgetStopped(context.Context) error { return nil }
 func (p *Proxmox) TracksWhileOff(context.Context, []string) bool { return false }
 
 // Interference reports nothing. Without locks on the images, only a verification finds other writers.
-func (p *Proxmox) Interference(context.Context, []string) (capture.Interference, error) {
+func (p *Proxmox) Interference(ctx context.Context, _ []string) (capture.Interference, error) {
+	if p.stayedOff.Load() {
+		d, _ := p.inspect(ctx, nil) // The cuts report an error.
+		p.noteActivity(d)
+	}
 	return capture.Interference{}, nil
 }

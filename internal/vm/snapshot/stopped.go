@@ -78,6 +78,7 @@ func (m *vmBase) unchangedStopped(ctx context.Context, d *domain, since cutID) b
 			return false
 		}
 	}
+	m.stayedOff.Store(err == nil)
 	return err == nil
 }
 
@@ -91,6 +92,7 @@ type stoppedCut struct {
 	views  map[string]capture.View
 	yield  chan struct{}
 	timer  *time.Timer
+	edited bool
 }
 
 func (m *vmBase) cutStopped(ctx context.Context, d *domain, since cutID) (_ capture.Cut, err error) {
@@ -105,6 +107,9 @@ func (m *vmBase) cutStopped(ctx context.Context, d *domain, since cutID) (_ capt
 	for name, disk := range c.disks {
 		now := diskAtCut{Stamp: c.stamps[name], Chain: since.Disks[name].Chain}
 		v := stoppedView{Reader: disk, known: now.Stamp == since.Disks[name].Stamp}
+		if before := since.Disks[name].Stamp; before != "" && before != now.Stamp {
+			c.edited = m.stayedOff.Load()
+		}
 		if !v.known && now.Chain != "" {
 			if v.changed, v.known = m.storedChanges(ctx, d.disks[name], since, disk); !v.known {
 				// The bitmap is also invalid if the VM has just started, and that needs no comparison.
@@ -116,7 +121,15 @@ func (m *vmBase) cutStopped(ctx context.Context, d *domain, since cutID) (_ capt
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
+	m.stayedOff.Store(true)
 	return c, nil
+}
+
+// noteActivity clears stayedOff unless d, which may be nil, shows that the VM is off.
+func (m *vmBase) noteActivity(d *domain) {
+	if d == nil || d.activity != libvirt.Inactive {
+		m.stayedOff.Store(false)
+	}
 }
 
 // storedChanges returns the changes of a disk from the bitmap in its image, if that can be trusted.
@@ -142,6 +155,9 @@ func (c *stoppedCut) Disk(name string) capture.View { return c.views[name] }
 
 // Stopped implements capture.StoppedCut.
 func (c *stoppedCut) Stopped() {}
+
+// Edited implements capture.EditedCut.
+func (c *stoppedCut) Edited() bool { return c.edited }
 
 func (c *stoppedCut) Check() error {
 	if len(c.disks) == 0 {

@@ -15,6 +15,7 @@ import (
 
 // Open implements capture.Machine.
 func (m *vmBase) Open(ctx context.Context, names []string) (capture.Storage, error) {
+	m.stayedOff.Store(false) // Redoubt's own writes are not another program's.
 	d, err := m.inspectStopped(ctx, names)
 	if err != nil {
 		return nil, err

@@ -38,6 +38,7 @@ type Faults struct {
 	YieldAfter int           // if not 0, a cut asks to be closed after so many reads
 	Delay      time.Duration // each cut takes so long to open
 	WrongReads bool          // a cut returns other data, and its Check fails
+	Edited     bool          // a cut reports that another program has touched the images
 	EndAfter   int           // if not 0, a cut ends by itself after so many reads
 }
 
@@ -262,3 +263,6 @@ func (m *Machine) Open(context.Context, []string) (capture.Storage, error) {
 	m.locked, m.touched = true, map[string]string{}
 	return &storage{m: m, disks: maps.Clone(m.disks)}, nil
 }
+
+// Edited implements capture.EditedCut.
+func (c *cut) Edited() bool { return c.faults.Edited }
