@@ -46,7 +46,7 @@ func fixedSeeds() []uint64 {
 }
 
 func TestSimulator(t *testing.T) {
-	simulator.RunJob(t, runInSimulator) // returns unless this process is a child of the test
+	simulator.RunJob(t, runAsOperator) // returns unless this process is a child of the test
 	runner := newRunner(t, *simBroken)
 	switch {
 	case *simReplay != "":
@@ -93,6 +93,14 @@ func TestSimulatorKnowsEveryCommand(t *testing.T) {
 	for _, problem := range simulator.CheckCoverage(allCommands()) {
 		t.Error(problem)
 	}
+}
+
+// runAsOperator implements simulator.Command.
+func runAsOperator(ctx context.Context, dial func(context.Context, string) (net.Conn, error), args []string, yes bool, output *bytes.Buffer) int {
+	if c, _, err := newRoot(&app{}).Find(args); yes && err == nil && c.Flag("yes") != nil {
+		args = append(args, "--yes")
+	}
+	return runInSimulator(ctx, dial, args, output)
 }
 
 func runInSimulator(ctx context.Context, dial func(context.Context, string) (net.Conn, error), args []string, output *bytes.Buffer) int {

@@ -42,17 +42,27 @@ func Dial(ctx context.Context, socket, export string) (*Client, error) {
 
 // Open is Dial on a connection that exists. It closes conn if it fails.
 func Open(ctx context.Context, conn net.Conn, export string) (*Client, error) {
+	return negotiate(ctx, conn, export+"@", export) // Another server knows only the second name.
+}
+
+// OpenExactly is like Open, but adds nothing to the export's name, as QEMU does.
+func OpenExactly(ctx context.Context, conn net.Conn, export string) (*Client, error) {
+	return negotiate(ctx, conn, export)
+}
+
+// negotiate opens the first of the names that the server accepts.
+func negotiate(ctx context.Context, conn net.Conn, names ...string) (*Client, error) {
 	c := &Client{conn: conn, r: bufio.NewReaderSize(conn, 64<<10)}
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer stop()
-	if err := c.handshake(export); err != nil {
+	if err := c.handshake(names); err != nil {
 		conn.Close()
-		return nil, fmt.Errorf("nbd open %s: %w", export, err)
+		return nil, fmt.Errorf("nbd open %s: %w", names[len(names)-1], err)
 	}
 	return c, nil
 }
 
-func (c *Client) handshake(export string) error {
+func (c *Client) handshake(names []string) error {
 	var hello [18]byte
 	if _, err := io.ReadFull(c.r, hello[:]); err != nil {
 		return err
@@ -65,9 +75,9 @@ func (c *Client) handshake(export string) error {
 	if _, err := c.conn.Write(binary.BigEndian.AppendUint32(nil, uint32(flags))); err != nil {
 		return err
 	}
-	err := c.open(export + "@")
-	if errors.Is(err, errRefused) { // another server
-		err = c.open(export)
+	err := errRefused
+	for i := 0; i < len(names) && errors.Is(err, errRefused); i++ {
+		err = c.open(names[i])
 	}
 	return err
 }

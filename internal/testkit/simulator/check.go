@@ -17,6 +17,7 @@ import (
 
 // check compares what the site serves and offers with the model. It runs after each step.
 func (s *site) check() {
+	s.noteTrouble()
 	s.checkSiteHealth()
 	s.checkProduction()
 	if node := s.answeringNode(); node != nil {
@@ -235,6 +236,7 @@ func (s *site) checkPoints(node *host) error {
 		if want == nil {
 			want = s.model.at(&adminv1.Position{Epoch: b.GetEpoch(), Lsn: b.GetLsn()})
 		}
+		s.checkNewestBookmark(node, b.GetName())
 		givenUp := node.group.GetRedundancy().GetAcceptedSegments() > 0 // The list of bookmarks does not say which.
 		if err := s.checkPoint(node, "bookmark:"+b.GetName(), want); err != nil && (!givenUp || !errors.Is(err, redoubt.ErrCorrupt)) {
 			return err

@@ -3,7 +3,6 @@ package simulator
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/redoubt-dr/redoubt/internal/site/calls"
 )
@@ -87,19 +86,5 @@ func CheckCoverage(commands []string) (problems []string) {
 	return problems
 }
 
-// drawn reports whether a move runs the command.
-func drawn(command string) bool {
-	want := strings.Fields(command)
-	isChoice := func(choices, word string) bool { return slices.Contains(strings.Split(choices, "|"), word) }
-	for _, t := range themes {
-		for _, m := range t.moves {
-			for step := range strings.SplitSeq(m.text, ";") {
-				words := strings.Fields(step) // redoubt HOST COMMAND...
-				if words[0] == "redoubt" && len(words) >= 2+len(want) && slices.EqualFunc(words[2:2+len(want)], want, isChoice) {
-					return true
-				}
-			}
-		}
-	}
-	return false
-}
+// drawn reports whether a move runs the command. The careless operator then runs it too.
+func drawn(command string) bool { return len(waysToRun(command)) > 0 }

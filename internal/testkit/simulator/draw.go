@@ -65,6 +65,7 @@ var themes = []theme{
 		{6, "ResyncRequired", "redoubt NODE resync g"},
 		{4, atSecondary, "redoubt NODE failover move g"},
 	}},
+	{"careless operator", false, carelessMoves},
 	{"other points", false, []move{
 		{6, atPrimary + " Unprotected", "redoubt NODE failover unplanned g --at POINT"},
 		{5, "", "redoubt NODE rollback g --at POINT"},
@@ -325,6 +326,8 @@ var placeholders = map[string]func(*site) string{
 	"POINT":  (*site).drawPoint,
 	"BRANCH": (*site).drawBranch,
 
+	"SOCKET":     (*site).drawSocket,
+	"SOCKET2":    (*site).drawSocket,
 	"IMPAIRMENT": (*site).drawImpairment,
 }
 
@@ -407,6 +410,9 @@ func (s *site) drawMove(chosen []theme) []string {
 
 // expand turns the text of a move into steps.
 func (s *site) expand(text string) (steps []string) {
+	if strings.Contains(text, anyCommand) {
+		text = strings.Replace(text, anyCommand, s.drawCommands(), 1)
+	}
 	drawn := map[string]string{}
 	for step := range strings.SplitSeq(text, ";") {
 		words := strings.Fields(step)

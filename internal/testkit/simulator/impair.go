@@ -34,6 +34,7 @@ type roles map[string]*host
 // "and was replaced" follows if a node that did not die is neither serving nor the standby in the end.
 func (s *site) impair(role, rank, fault, death string) {
 	s.lastOutput = ""
+	s.detachConnected()
 	nodes := s.arrangeRoles(role, rank)
 	if nodes == nil {
 		return

@@ -32,9 +32,35 @@ func (s *site) checkLosses(node *host) {
 	}
 	for _, st := range slices.Sorted(maps.Keys(missing)) {
 		w := missing[st]
+		if s.model.displaced && (s.inReleasedImage(w) || s.inPoint(node, w)) {
+			continue
+		}
 		fail("lost write", "write %d to place %d of %s, which %s acknowledged in epoch %d, is neither in production nor in a branch",
 			st, w.off/placeSize, w.disk, w.host.name, w.epoch)
 	}
+}
+
+// inReleasedImage reports whether a write is in the image of a disk that has left the group.
+func (s *site) inReleasedImage(w write) bool {
+	return !hasDisk(s.source().group, w.disk) && s.readImages()[w.disk][w.off] == w.stamp
+}
+
+// inPoint reports whether a write is in a recovery point at which production had it.
+func (s *site) inPoint(node *host, w write) bool {
+	tried := map[string]bool{}
+	for _, h := range s.model.histories {
+		for _, n := range h.notes {
+			at := position(&adminv1.Position{Epoch: h.epoch, Lsn: n.lsn})
+			if n.content[w.disk][w.off] != w.stamp || tried[at] {
+				continue
+			}
+			tried[at] = true
+			if c, err := s.readPoint(node, at, ""); err == nil && c[w.disk][w.off] == w.stamp {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // checkBranch returns the content of a branch, or nil if it does not open. It fails for content

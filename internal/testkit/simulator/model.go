@@ -24,7 +24,9 @@ type model struct {
 	histories []*history
 	cuts      *cutLog              // nil unless the source captures by snapshots
 	seen      []content            // all that production has ever held, or may have
-	bookmarks map[string][]content // by name; no name is used twice
+	bookmarks map[string][]content // of all bookmarks with a name
+
+	newestMarks map[string]bookmark // by name, if it is in use for the second time
 
 	// doubt is the stamp of the last mishap that changed an image behind Redoubt's back. Until the
 	// copies are compared it cannot know of that, so a mix-up of older writes is not its fault.
@@ -46,6 +48,11 @@ type model struct {
 
 	owed     map[stamp]write    // acknowledged and not given up, until their first sector is overwritten
 	promises map[string]promise // by locked point
+
+	// excuses counts the mishaps and orders that may have destroyed writes.
+	excuses int
+	// displaced is set once a careless command may have left writes only in a point or a released image.
+	displaced bool
 
 	replicaChanged bool // another program wrote to the VM's disks while production was elsewhere
 }
@@ -74,8 +81,16 @@ type note struct {
 	before  []content
 }
 
+// bookmark is the last bookmark of a name that a host has confirmed.
+type bookmark struct {
+	history  *history
+	contents []content // including those of later attempts that got no answer
+	excuses  int       // model.excuses at that time
+}
+
 func newModel() model {
-	return model{bookmarks: map[string][]content{}, rolledBack: map[string]bool{}, owed: map[stamp]write{}, promises: map[string]promise{}}
+	return model{bookmarks: map[string][]content{}, newestMarks: map[string]bookmark{},
+		rolledBack: map[string]bool{}, owed: map[stamp]write{}, promises: map[string]promise{}}
 }
 
 func (m *model) newStamp() stamp {
@@ -118,6 +133,15 @@ func (m *model) wrote(h *history, w write, acknowledged bool) {
 	h.sinceFlush = slices.Clone(next)
 	if h.now = next; w.stamp != zeros {
 		m.owed[w.stamp] = w
+	}
+}
+
+// flushed records that a flush has stored those of the writes that h still has.
+func (m *model) flushed(h *history, writes []write) {
+	for _, w := range writes {
+		if h.last().content[w.disk][w.off] == w.stamp {
+			m.owed[w.stamp] = w
+		}
 	}
 }
 
@@ -223,14 +247,27 @@ func (m *model) forgetSince(n int) {
 	}
 }
 
-// bookmarked records that one of the writers may make a bookmark now.
-func (m *model) bookmarked(name string, writers []*host) {
+// bookmarked records that one of the writers has made a bookmark, or may have if that is not confirmed.
+func (m *model) bookmarked(name string, writers []*host, confirmed bool) {
+	reused := m.bookmarks[name] != nil
 	for _, w := range writers {
-		if h := m.current(w.name); h != nil {
-			m.bookmarks[name] = append(m.bookmarks[name], h.now...)
+		h := m.current(w.name)
+		if h == nil {
+			continue
+		}
+		m.bookmarks[name] = append(m.bookmarks[name], h.now...)
+		mark := m.newestMarks[name]
+		if confirmed && len(writers) == 1 {
+			mark = bookmark{history: h, excuses: m.excuses}
+		}
+		if mark.contents = append(mark.contents, h.now...); reused {
+			m.newestMarks[name] = mark
 		}
 	}
 }
 
 // forgive records that a mishap or an operator's order may have destroyed the writes so far.
-func (m *model) forgive() { clear(m.owed) }
+func (m *model) forgive() {
+	clear(m.owed)
+	m.excuses++
+}

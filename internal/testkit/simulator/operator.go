@@ -18,8 +18,16 @@ import (
 )
 
 // Command runs the redoubt command with these arguments. It connects to daemons with dial, and
-// returns the exit code.
-type Command func(ctx context.Context, dial func(context.Context, string) (net.Conn, error), args []string, output *bytes.Buffer) int
+// returns the exit code. If yes is set, it adds --yes to a command that has this flag.
+type Command func(ctx context.Context, dial func(context.Context, string) (net.Conn, error), args []string, yes bool, output *bytes.Buffer) int
+
+// consent says whether the operator passes --yes.
+type consent bool
+
+const (
+	acceptsLoss    consent = true
+	acceptsNothing consent = false
+)
 
 const (
 	// commandTimeout is when the operator presses Ctrl-C.
@@ -29,9 +37,13 @@ const (
 	writeTimeout = 3 * time.Second
 )
 
-// redoubt runs a command on a host, and reports whether it succeeded and what it printed. A
+// redoubt runs a command on a host with --yes, and reports whether it succeeded and what it printed. A
 // waiting "interrupt" step strikes while it runs.
 func (s *site) redoubt(h *host, args ...string) (ok bool, output string) {
+	return s.redoubtWith(h, acceptsLoss, args)
+}
+
+func (s *site) redoubtWith(h *host, yes consent, args []string) (ok bool, output string) {
 	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
 	var out bytes.Buffer
@@ -44,7 +56,7 @@ func (s *site) redoubt(h *host, args ...string) (ok bool, output string) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		code = s.command(ctx, s.net.Attach(h.name).Dial, append([]string{"--socket", h.path("run", "admin.sock")}, args...), &out)
+		code = s.command(ctx, s.net.Attach(h.name).Dial, append([]string{"--socket", h.path("run", "admin.sock")}, args...), bool(yes), &out)
 	}()
 	select {
 	case <-due:
@@ -64,7 +76,7 @@ func (s *site) redoubt(h *host, args ...string) (ok bool, output string) {
 // redoubtLater starts a command after a delay, and ignores its result.
 func (s *site) redoubtLater(delay time.Duration, h *host, args []string) {
 	time.AfterFunc(delay, func() {
-		s.command(context.Background(), s.net.Attach(h.name).Dial, append([]string{"--socket", h.path("run", "admin.sock")}, args...), &bytes.Buffer{})
+		s.command(context.Background(), s.net.Attach(h.name).Dial, append([]string{"--socket", h.path("run", "admin.sock")}, args...), true, &bytes.Buffer{})
 	})
 }
 
@@ -129,6 +141,9 @@ func writable(g *adminv1.Group) bool {
 func (s *site) withDisk(h *host, d *adminv1.Disk, use func(*oracle.Client) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), writeTimeout)
 	defer cancel()
+	if c := s.clientOn(h, d.GetName()); c != nil && c.conn.Size() == d.GetSize() { // A disk has one writer.
+		return c.request(ctx, use)
+	}
 	return s.withDiskUntil(ctx, h, d, use)
 }
 

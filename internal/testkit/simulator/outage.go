@@ -42,6 +42,7 @@ const (
 // because the site was not sound. "after waiting for data" follows if health reported that.
 func (s *site) outage(length time.Duration, blocks string) {
 	s.lastOutput = ""
+	s.detachConnected()
 	node := s.awaitQuietProduction()
 	if node == nil {
 		return

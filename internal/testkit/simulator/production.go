@@ -103,6 +103,7 @@ func (s *site) connect(h *host, d *adminv1.Disk) (c *oracle.Client, hangUp func(
 // list of steps can expect it, because other mishaps may have left no quorum.
 func (s *site) loseServingNode(how string, place int) {
 	s.lastOutput = ""
+	s.detachConnected()
 	old := s.servingNode()
 	if old == nil || old.group.GetProduction().GetStandby() == "" {
 		return

@@ -24,6 +24,7 @@ const (
 // calls for, and fails unless that leads back to Protected and Normal.
 func (s *site) recover() {
 	s.endMishaps()
+	s.detachConnected()
 	s.each("all", func(h *host) {
 		s.setClock(h, 0)
 		h.restarted = false
@@ -41,6 +42,7 @@ func (s *site) recover() {
 		if node != nil && s.recovered(node) {
 			s.checkEveryPosition()
 			s.checkLosses(node)
+			s.lastTrouble = time.Time{}
 			return
 		}
 		s.replaceDivergedNode()

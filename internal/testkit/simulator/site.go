@@ -62,6 +62,9 @@ type site struct {
 	victim       *host             // the one node whose files may be damaged; two could lose the site
 	bitsFlipped  bool              // in the stored history, where it may be on two nodes; see damageHistory
 
+	clients     []*diskClient
+	lastTrouble time.Time // when a daemon was last off or cut off
+
 	healthChecked  time.Time
 	healthDiffered bool     // a node was then healthier than a host
 	paged          sync.Map // the codes that alerts have named
@@ -159,6 +162,7 @@ func (s *site) build(relay bool, size string) {
 	if !s.settle(time.Minute) || !s.checkServed(source) {
 		fail("start", "a new site does not become Protected: %v", source.group)
 	}
+	s.lastTrouble = time.Time{}
 	if len(s.named("secondary")) < s.size {
 		s.grow()
 	}
@@ -231,6 +235,7 @@ func (s *site) start(h *host) {
 	if h.running() {
 		return
 	}
+	s.lastTrouble = time.Now()
 	if h.name == sourceName {
 		s.model.sourceStarts()
 		if s.model.replicaChanged { // a host that has forgotten reverse replication saves this mix as a branch

@@ -41,6 +41,10 @@ func (s *site) do(words []string) {
 		s.burst(number(args[0]))
 	case "redoubt": // HOST ARGUMENTS...
 		s.operate(args[0], args[1:])
+	case "careless": // HOST ARGUMENTS...: the command accepts no loss
+		s.operateCarelessly(args[0], args[1:])
+	case "client": // NAME STEP...: see clientStep
+		s.clientStep(args[0], args[1], args[2:])
 	case "redoubt-later": // DURATION HOST ARGUMENTS...: for fixed lists of steps; it runs during other steps
 		s.redoubtLater(duration(args[0]), s.host(args[1]), args[2:])
 	case "expect": // TEXT...: a check of the last command's output, for fixed lists of steps
@@ -228,16 +232,26 @@ var destructive = []string{
 	"group remove", "group forget", "--delete-points", "retention set", "policy put", "repair", "--host",
 }
 
-// operate runs a command, and records in the model what it was asked to do.
+func containsAny(line string, parts []string) bool {
+	return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(line, part) })
+}
+
+// operate runs a command as an operator who accepts its consequences. The model excuses lost writes only
+// after the commands in destructive: any other must keep them, even with --yes.
 func (s *site) operate(hostName string, args []string) (ok bool) {
 	h := s.host(hostName)
 	if h == nil {
 		return false
 	}
-	line := strings.Join(args, " ")
-	if slices.ContainsFunc(destructive, func(order string) bool { return strings.Contains(line, order) }) {
+	if containsAny(strings.Join(args, " "), destructive) {
 		s.model.forgive() // also if it fails: the answer may have been lost
 	}
+	return s.run(h, acceptsLoss, args)
+}
+
+// run runs a command, and records in the model what it was asked to do.
+func (s *site) run(h *host, yes consent, args []string) (ok bool) {
+	line := strings.Join(args, " ")
 	var rollbackEpoch uint64
 	if node := s.answeringNode(); node != nil && args[0] == "rollback" {
 		rollbackEpoch = s.refresh(node).GetEpoch() + 1
@@ -248,13 +262,13 @@ func (s *site) operate(hostName string, args []string) (ok bool) {
 			s.model.tampered()
 		}
 	}
-	if name, found := strings.CutPrefix(line, "bookmark "+group+" "); found {
-		s.model.bookmarked(strings.Fields(name)[0], s.writers())
-	}
-	before := s.model.current(sourceName)
-	alone := slices.Equal(s.writers(), []*host{s.source()})
+	before, writers := s.model.current(sourceName), s.writers()
+	alone := slices.Equal(writers, []*host{s.source()})
 	undisturbed := s.interruption == nil
-	ok, s.lastOutput = s.redoubt(h, args...)
+	ok, s.lastOutput = s.redoubtWith(h, yes, args)
+	if name, found := strings.CutPrefix(line, "bookmark "+group+" "); found {
+		s.model.bookmarked(strings.Fields(name)[0], writers, ok)
+	}
 	if rollbackEpoch != 0 || ok && args[0] == "rollback" {
 		s.noteRollback(rollbackEpoch)
 	}

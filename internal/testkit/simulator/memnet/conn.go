@@ -126,7 +126,12 @@ func (c *conn) SetDeadline(t time.Time) error { return c.SetReadDeadline(t) }
 func (c *conn) SetWriteDeadline(time.Time) error { return nil }
 
 // LocalAddr implements net.Conn.
-func (c *conn) LocalAddr() net.Addr { return address(c.port.host + ":0") }
+func (c *conn) LocalAddr() net.Addr {
+	if c.port.ip != nil || c.peer.port.ip != nil {
+		return &net.TCPAddr{IP: c.port.ip}
+	}
+	return address(c.port.host + ":0")
+}
 
 // RemoteAddr implements net.Conn.
 func (c *conn) RemoteAddr() net.Addr { return c.peer.LocalAddr() }

@@ -126,11 +126,18 @@ func (n *Network) reset(c *conn, why error) {
 type Port struct {
 	net    *Network
 	host   string
+	ip     net.IP // usually nil
 	closed bool
 }
 
 // Attach returns a new Port on the named host.
 func (n *Network) Attach(host string) *Port { return &Port{net: n, host: host} }
+
+// AttachWithIP is like Attach, but both ends of the connections that the Port dials report a
+// *net.TCPAddr. Nothing is routed by it; it lets a server tell its clients apart.
+func (n *Network) AttachWithIP(host string, ip net.IP) *Port {
+	return &Port{net: n, host: host, ip: ip}
+}
 
 // Close does what the death of the process would: its listeners and connections end.
 func (p *Port) Close() {
