@@ -1,6 +1,7 @@
 package handover
 
 import (
+	"encoding/binary"
 	"errors"
 	"reflect"
 	"testing"
@@ -123,4 +124,23 @@ func FuzzStateHead(f *testing.F) {
 			t.Fatal("neither a state nor an error")
 		}
 	})
+}
+
+// A connection in version 1 of the format lacks the string at its end.
+func TestClaimIsNewInVersion2(t *testing.T) {
+	const claim = `{"writer":true}`
+	b, err := (&State{Conns: []Conn{{Export: "data", Claim: []byte(claim)}}}).encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s, err := decode(b); err != nil || string(s.Conns[0].Claim) != claim {
+		t.Fatalf("version 2: %+v, %v", s, err)
+	}
+	b = b[:len(b)-2-len(claim)]
+	binary.LittleEndian.PutUint16(b[6:], 1)
+	binary.LittleEndian.PutUint32(b[8:], uint32(len(b)-headLen))
+	binary.LittleEndian.PutUint32(b[12:], redoubt.Checksum(b[headLen:]))
+	if s, err := decode(b); err != nil || s.Conns[0].Export != "data" || s.Conns[0].Claim != nil {
+		t.Fatalf("version 1: %+v, %v", s, err)
+	}
 }
