@@ -43,7 +43,7 @@ func TestRestoreSaysWhatItDoesAndLeaves(t *testing.T) {
 		host group pause g; echo only >fs/www/only
 		exits 0 'needs --yes' host files restore g fs/www $good --force --delete --dry-run
 		exits 4 'replication is paused' host files restore g fs/www $good --force --delete --yes=false; grep only fs/www/only
-		host files restore g fs/www/a $good --force --yes=false
+		rm fs/empty; host files restore g fs/empty $good --force --yes=false
 		exits 0 'not in a recovery point yet' host files restore g fs/www $good --force --delete --yes; host group resume g
 
 		withLog fs/db/app 'delete from n'; withLog fs/db/plain 'delete from n'

@@ -28,7 +28,7 @@ opens the disks from the writes stored at the secondary site. This second failov
 			if dryRun {
 				return a.checkFailover(ctx, &adminv1.CheckFailoverRequest{Group: group, Kind: catalog.JobUnplanned.String(), Node: node, Point: at, NoMachine: l.noMachine, AllowUnreadable: unreadable, NoPowerOff: noPowerOff})
 			}
-			if a.interactive() || relays.limit > 0 {
+			if relays.limit > 0 {
 				if _, err := relays.before(ctx, group); err != nil {
 					return err
 				}

@@ -113,7 +113,7 @@ func (s *configuration) DeleteGroup(ctx context.Context, r *adminv1.DeleteGroupR
 		out.Warnings = append(out.Warnings, fmt.Sprintf("the images may be missing writes (%v); keep the recovery points until you have checked the images", left.Altered))
 	}
 	if left.Unapplied != nil {
-		out.Warnings = append(out.Warnings, fmt.Sprintf("the images may be missing writes (%v): the journal in %s was kept, and creating a group with the same name and disks applies those writes", left.Unapplied, g.Settings["journal.dir"].Value))
+		out.Warnings = append(out.Warnings, fmt.Sprintf("the images may be missing writes (%v): the journal in %s was kept, and creating a group with the same name and disks applies those writes, or saves them as a branch if the images have been used since", left.Unapplied, g.Settings["journal.dir"].Value))
 	}
 	if !out.Agreed {
 		out.Warnings = append(out.Warnings, "the secondary site was not informed; unless the group has failed over, run this on a node: redoubt group unprotect "+g.Name)
