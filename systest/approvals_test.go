@@ -118,7 +118,7 @@ func TestABranchIsDroppedAfterTheDelay(t *testing.T) {
 		t.Fatalf("the host has the branches %v", branches)
 	}
 	run("safeguards", "set", "--delay", "2s")
-	run("branch", "drop", groupName, branches[0].Id)
+	run("branch", "remove", groupName, branches[0].Id)
 	b.requestsEnd(n, "DropBranch done")
 	if left := hostBranches(); len(left) > 0 {
 		t.Errorf("the host still has the branches %v", left)

@@ -36,7 +36,7 @@ func (c *cycle) branchHolds(n *site.Node, fork redoubt.Position, lost int) {
 		return
 	}
 	c.branchAsFile(n, id, end)
-	c.must(c.site.Call(c.ctx, n, nil, "branch", "drop", groupName, id))
+	c.must(c.site.Call(c.ctx, n, nil, "branch", "remove", groupName, id))
 	if b := c.branch(n, id); b != nil {
 		c.Fatalf("the branch was dropped and is listed: %v", b)
 	}

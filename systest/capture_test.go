@@ -159,7 +159,7 @@ func (b *captureBed) checkAndDropBranch(want int, lost ledger.Entry) {
 		if got := b.checkDisks("branch "+branch.Id, read("vda"), read("vdb")); len(got) != want || !hasEntry(got, lost) {
 			b.Fatalf("branch %s has %d entries; the original had %d", branch.Id, len(got), want)
 		}
-		b.on(b.node, "branch", "drop", vmName, branch.Id)
+		b.on(b.node, "branch", "remove", vmName, branch.Id)
 		return
 	}
 	b.Fatalf("the host keeps no branch of the overwritten blocks: %v", r)

@@ -120,7 +120,7 @@ func TestGroupByCommands(t *testing.T) {
 	b.must(b.site.Call(b.ctx, src, branches, "branch", "list", groupName))
 	for _, br := range branches.Branches {
 		b.refusal(src, "the group has branches", "group", "delete", groupName, "--force")
-		b.atHost("branch", "drop", groupName, br.Id)
+		b.atHost("branch", "remove", groupName, br.Id)
 	}
 	b.put(b.source("a"), noise(b, 4096), 0)
 	last := b.shoot(src)

@@ -89,7 +89,7 @@ func TestLifeOfAMachine(t *testing.T) {
 	if !refused {
 		t.Fatalf("the lost writes do not hold the release up: %s", said)
 	}
-	b.on(b.away, "branch", "drop", vmName, strings.Fields(branch)[0])
+	b.on(b.away, "branch", "remove", vmName, strings.Fields(branch)[0])
 	b.on(b.home, "vm", "release", vmName)
 	b.site.Source.Kill()
 	b.runsOn(b.home)
