@@ -185,7 +185,6 @@ func (r *rollback) promote(ctx context.Context) (*adminv1.Promotion, error) {
 		out, err := rollbackStep(ctx, r, "ChangeRecoveryPoint", &adminv1.ChangeRecoveryPointRequest{Group: r.id, Point: r.at, NoMachine: true}, r.ChangeRecoveryPoint)
 		return out.GetPromotion(), err
 	}
-	ctx = admin.Accepting(ctx, admin.KindWrites) // The host saves its unreplicated writes as a branch.
 	out, err := rollbackStep(ctx, r, "UnplannedFailover", &adminv1.UnplannedFailoverRequest{Group: r.id, Point: r.at, NoMachine: true, NoPowerOff: true}, r.UnplannedFailover)
 	return out.GetPromotion(), err
 }
