@@ -93,6 +93,7 @@ func TestJobSparesALateClient(t *testing.T) {
 	b.ctx = t.Context()
 	t1 := b.site.Targets[0]
 	b.settled()
+	b.must(b.relay.Close()) // It is a client of the disks.
 	env := t1.Env
 	t1.Kill()
 	t1.Env = append(slices.Clone(env), crashpoint.Env+"="+crashpoint.Step("planned-failover", "begin", "after"))
