@@ -133,10 +133,10 @@ func (s *site) operateCarelessly(hostName string, args []string) {
 	if h == nil {
 		return
 	}
-	calm := s.inContact() && s.interruption == nil && !s.jobRuns()
+	calm := s.interruption == nil && s.inContact() && s.productionSettled()
 	var dirty []*diskClient
 	for _, c := range s.clients {
-		if calm && c.connected() && c.dirty() {
+		if calm && c.host.role == s.writers()[0].role && c.dirty() && c.connected() {
 			dirty = append(dirty, c)
 		}
 	}
@@ -159,9 +159,10 @@ func (s *site) operateCarelessly(hostName string, args []string) {
 	s.checkNotCutOff(line, dirty)
 }
 
-// jobRuns reports whether an earlier command may still be at work.
-func (s *site) jobRuns() bool {
-	return slices.ContainsFunc(s.named("secondary"), func(h *host) bool { return h.group.GetJob() != nil })
+// productionSettled reports whether no earlier command is still at work, and no former writer has yet to hear of one.
+func (s *site) productionSettled() bool {
+	hasJob := func(h *host) bool { return h.group.GetJob() != nil }
+	return len(s.writers()) == 1 && !slices.ContainsFunc(s.named("secondary"), hasJob)
 }
 
 // deletionWaits reports whether the site holds a request back. The operator could undo it, so it needs no consent.

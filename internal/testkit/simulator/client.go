@@ -248,6 +248,14 @@ func (s *site) detachConnected() {
 	}
 }
 
+// stopOldClients ends the clients that have lost their connection. Each first tries once more to write.
+func (s *site) stopOldClients() {
+	for _, c := range slices.Clone(s.clients) {
+		s.clientStep(c.name, "write", []string{"1"})
+		s.detach(c)
+	}
+}
+
 // checkOnlyWriter follows an acknowledged write. No other client at the same site may have written to
 // the disk since the previous write on this connection.
 func (s *site) checkOnlyWriter(c *diskClient) {

@@ -133,6 +133,9 @@ func (s *site) nextCommand(node *host) {
 	switch state := g.GetState(); {
 	case undrainHint.MatchString(s.lastOutput):
 		run(node, undrainHint.FindString(s.lastOutput))
+	case reason(source.group, "clients-refused") != nil:
+		s.stopOldClients()
+		run(source, "group resume g --clients")
 	case state == states.Unprotected && source.group != nil:
 		run(node, "group protect g")
 	case state == states.Paused:
