@@ -42,8 +42,21 @@ func Accepted(ctx context.Context) []string {
 	return accepted
 }
 
+// sendAccepted names what ctx accepts in the header of a call. A forwarded call always has that header.
+func sendAccepted(ctx context.Context, h http.Header) {
+	if accepted := Accepted(ctx); len(accepted) > 0 {
+		h.Set(acceptHeader, strings.Join(accepted, ","))
+	} else if h.Get(viaHeader) != "" {
+		h.Set(acceptHeader, "none")
+	}
+}
+
 // withAccepted returns ctx with what a request's header accepts.
 func withAccepted(ctx context.Context, h http.Header) context.Context {
+	// A node of 0.6.0 forwards no acceptance, so a refusal could never be overcome. Its calls act as they did.
+	if h.Get(viaHeader) != "" && h.Get(acceptHeader) == "" {
+		return Accepting(ctx, AcceptAll)
+	}
 	list := strings.Join(h.Values(acceptHeader), ",")
 	return Accepting(ctx, strings.Fields(strings.ReplaceAll(list, ",", " "))...)
 }

@@ -60,15 +60,13 @@ func withVia(ctx context.Context, h http.Header) context.Context {
 type outgoing struct{ c *Client }
 
 func (o outgoing) name(ctx context.Context, h http.Header) {
-	if accepted := Accepted(ctx); len(accepted) > 0 {
-		h.Set(acceptHeader, strings.Join(accepted, ","))
-	}
 	if o.c.via != "" {
 		h.Set(viaHeader, o.c.via)
 	}
 	if o.c.asker != "" {
 		h.Set(askerHeader, o.c.asker)
 	}
+	sendAccepted(ctx, h)
 }
 
 // WrapUnary is for calls with one request and one answer.

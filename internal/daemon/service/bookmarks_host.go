@@ -6,7 +6,6 @@ package service
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -25,9 +24,6 @@ const (
 	methodReportBookmarks = "bookmarks.report"
 	// bookmarkPatience is how long a node waits for a host's list, and a new bookmark for its report.
 	bookmarkPatience = time.Second
-	// silentHostFor is how long a node does not ask a host again that has kept it waiting. One failover
-	// resolves its point several times, and a plan does so for each group.
-	silentHostFor = 10 * time.Second
 	// A report is repeated after reportRetry if no node answered, and after refusedReportRetry if one refused it.
 	reportRetry, refusedReportRetry = 2 * time.Second, time.Minute
 )
@@ -41,8 +37,7 @@ var (
 // hostBookmarks exchanges the lists of bookmarks between a host and its site.
 type hostBookmarks struct {
 	*roles
-	reportNow   chan chan struct{} // each request is closed when the reports have been tried
-	silentSince sync.Map           // a time.Time by the name of a host
+	reportNow chan chan struct{} // each request is closed when the reports have been tried
 }
 
 func newHostBookmarks(r *roles) *hostBookmarks {
@@ -139,7 +134,7 @@ func (s *hostBookmarks) list(id redoubt.GroupID) (*adminv1.ListBookmarksResponse
 
 // ask implements history.AskHost.
 func (s *hostBookmarks) ask(ctx context.Context, g *catalog.Group) (list timeline.HostBookmarks, _ error) {
-	if since, ok := s.silentSince.Load(g.Source); ok && time.Since(since.(time.Time)) < silentHostFor {
+	if s.peers.silent.has(g.Source) {
 		return nil, errSilentHost
 	}
 	// The question is this node's own. The caller may be the host itself, so it cannot be forwarded.
@@ -155,7 +150,7 @@ func (s *hostBookmarks) ask(ctx context.Context, g *catalog.Group) (list timelin
 	case errors.Is(err, redoubt.ErrState): // Version 0.6.0 leaves this call to nodes.
 		return nil, s.checkCaughtUp(ctx, g)
 	case time.Since(asked) > bookmarkPatience/2:
-		s.silentSince.Store(g.Source, time.Now())
+		s.peers.silent.note(g.Source)
 	}
 	return nil, errSilentHost
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
@@ -27,9 +26,6 @@ func init() {
 	addRule("CreateGroup", (*Service).assessCreateGroup)
 }
 
-// leavingWait is how long a client that has just hung up may still count as connected.
-const leavingWait = time.Second
-
 func (s *Service) assessRemoveDisk(ctx context.Context, r *adminv1.RemoveDiskRequest) (list []*adminv1.Consequence, _ error) {
 	host := s.configuration.node
 	g := protectedHere(s.router.source, redoubt.GroupID(r.GetGroup()))
@@ -37,7 +33,7 @@ func (s *Service) assessRemoveDisk(ctx context.Context, r *adminv1.RemoveDiskReq
 		return nil, nil
 	}
 	unused := func() bool { return g.Status().Clients[r.GetDisk()] == 0 }
-	if r.GetHost() == "" && !retryFor(ctx, leavingWait, unused) { // The handler never lets the site disconnect clients.
+	if r.GetHost() == "" && !retryFor(ctx, exitWait, unused) { // The handler never lets the site disconnect clients.
 		list = append(list, host.disconnected(g, r.GetGroup(), r.GetDisk()))
 	}
 	list = append(list, host.leftInImages(g.Status())...)

@@ -151,6 +151,8 @@ func (s *failovers) askHost(ctx context.Context, g catalog.Group, patience time.
 // the steps of a plan do not each wait for a host that is gone.
 type silentHosts struct{ since sync.Map }
 
+func (h *silentHosts) note(host string) { h.since.Store(host, time.Now()) }
+
 func (h *silentHosts) has(host string) bool {
 	at, ok := h.since.Load(host)
 	return ok && time.Since(at.(time.Time)) < silenceMemory
@@ -163,7 +165,7 @@ func (s *failovers) ofUnplanned(ctx context.Context, g catalog.Group) []*adminv1
 		if !states.Writer(g.Writer).IsHost() {
 			return replacedClients(s.productionOf(ctx, g, disasterPatience))
 		}
-		if s.silentHosts.has(g.Source) {
+		if s.peers.silent.has(g.Source) {
 			return nil
 		}
 		began := time.Now()
@@ -172,7 +174,7 @@ func (s *failovers) ofUnplanned(ctx context.Context, g catalog.Group) []*adminv1
 			return s.takenFromHost(ctx, g, view)
 		}
 		if time.Since(began) >= disasterPatience {
-			s.silentHosts.since.Store(g.Source, time.Now())
+			s.peers.silent.note(g.Source)
 		}
 		return nil
 	})
@@ -312,7 +314,7 @@ func (s *failovers) ofRescue(ctx context.Context, g catalog.Group) ([]*adminv1.C
 // showsLoss reports whether a receipt lists lost writes, or cannot rule them out.
 func showsLoss(r *adminv1.LossReceipt) bool { return r.GetRecords() > 0 || !r.GetComplete() }
 
-// ofRollback only names the point, because a rollback refuses disks that are in use.
+// ofRollback names no clients, because a rollback refuses disks that are in use.
 func (s *Service) ofRollback(ctx context.Context, r *adminv1.RollbackRequest) ([]*adminv1.Consequence, error) {
 	if r.GetPoint() == "" {
 		return nil, nil
@@ -321,7 +323,8 @@ func (s *Service) ofRollback(ctx context.Context, r *adminv1.RollbackRequest) ([
 	if err != nil {
 		return nil, err
 	}
-	return rolledBack(s.groupNamed(r), point.Point, point.GetTime().AsTime()), nil
+	lost, err := s.ofRescue(ctx, s.groupNamed(r))
+	return append(rolledBack(s.groupNamed(r), point.Point, point.GetTime().AsTime()), lost...), err
 }
 
 func rolledBack(g catalog.Group, point string, at time.Time) []*adminv1.Consequence {

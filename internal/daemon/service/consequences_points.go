@@ -133,7 +133,7 @@ func (s *Service) assessForget(_ context.Context, r *adminv1.ForgetGroupRequest)
 }
 
 func (s *Service) assessDropBranch(ctx context.Context, r *adminv1.DropBranchRequest) ([]*adminv1.Consequence, error) {
-	if len(admin.ForwardedBy(ctx)) > 0 { // The first node has checked the call, or is too old to pass on what it accepts.
+	if len(admin.ForwardedBy(ctx)) > 0 { // The first node has checked the call, and knows the site's delay.
 		return nil, nil
 	}
 	b, err := s.branchToDrop(ctx, r)

@@ -28,8 +28,7 @@ type failovers struct {
 
 	receipts *branches
 
-	silence     vcenterSilence
-	silentHosts silentHosts
+	silence vcenterSilence
 }
 
 // PlannedFailover begins a planned failover to the node that is asked.

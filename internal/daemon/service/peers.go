@@ -23,6 +23,7 @@ type peers struct {
 	direct  netmux.Way // may be nil
 	cluster *cluster.Node
 	ways    func(pki.Identity) netmux.Ways // may be nil
+	silent  silentHosts
 }
 
 // node returns a client of a master target, or nil if that is this one or none is named.

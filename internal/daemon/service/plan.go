@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/plan"
 )
@@ -39,6 +40,11 @@ func (s *plans) PutPlan(ctx context.Context, r *adminv1.PutPlanRequest) (*adminv
 	p, err := plan.Parse(r.GetText(), nil)
 	if err != nil {
 		return nil, &redoubt.Error{Op: "store plan", Err: err, Hint: "the format of plans is described in docs/guides/recovery-plans.md"}
+	}
+	for _, peer := range s.node.Screen.Older() { // A node of 0.6.0 would stop a run of a plan with this key.
+		if peer.Role == pki.RoleTarget && len(p.Accept) > 0 {
+			return nil, &redoubt.Error{Op: "store plan", Object: p.Name, Err: fmt.Errorf("%s is too old for the key accept: %w", peer, redoubt.ErrState), Hint: "upgrade all nodes first"}
+		}
 	}
 	w, _ := s.planWorld(ctx, p)
 	_, err = plan.Parse(r.GetText(), w)

@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -90,7 +91,11 @@ func (r *rollback) await(ctx context.Context) (*adminv1.RollbackResponse, error)
 	case <-r.done:
 	}
 	if r.err != nil {
-		advice := fmt.Sprintf("%s; to finish the rollback, run redoubt rollback %s --at %s", redoubt.Hint(r.err), r.id, r.out.Point)
+		first := redoubt.Hint(r.err)
+		if errors.As(r.err, new(*admin.ConsentError)) { // --yes would not help.
+			first = stopClientsHint
+		}
+		advice := fmt.Sprintf("%s; to finish the rollback, run redoubt rollback %s --at %s", first, r.id, r.out.Point)
 		return nil, &redoubt.Error{Op: opRollback, Object: r.id, Err: r.err, Hint: strings.TrimPrefix(advice, "; ")}
 	}
 	return proto.CloneOf(r.out), nil // Several callers may wait.
@@ -144,8 +149,8 @@ func (s *Service) Rollback(ctx context.Context, request *adminv1.RollbackRequest
 	if p, _ := admin.PeerFrom(ctx); p.Local { // The jobs may run on another node.
 		who += " at " + s.status.node.Name
 	}
-	// The replaced writes become a branch. No step may cut off a client, whatever the caller has
-	// accepted, because the checks have found none.
+	// The replaced writes become a branch, or the caller has accepted their loss. No step may cut off a
+	// client, because the checks have found none.
 	s.rollbacks.start(admin.Accepting(admin.OnBehalfOf(s.watch.life, rollbackAsker+who), admin.KindWrites), r)
 	return r.await(ctx)
 }
