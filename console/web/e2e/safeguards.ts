@@ -131,7 +131,7 @@ test("a suspicion has a banner, and its clean point is chosen for a failover", a
 });
 
 test("the timeline has an archived point that the site no longer has", async ({ page, site }) => {
-  await site.run("t1", "group", "unprotect", "wiki", "--delete-points");
+  await site.run("t1", "group", "unprotect", "wiki", "--delete-points", "--yes");
   await page.goto("/#/groups/wiki");
   await button(page.getByRole("row", { name: /Archived.*locked until/ }), archived).click();
   await expect(card(page, "Recovery point")).toContainText(`redoubt archive restore wiki --at ${archived}`);
