@@ -101,7 +101,7 @@ var importTable = []importRule{
 	{"source", with(libraries, "timeline", "journal", "blockdev", "ship", "seed", "compare", "internal/disk/diskcopy", "internal/disk/verifyschedule", "internal/disk/digest", "internal/disk/dropped", "internal/disk/clientcache")},
 	{"target/barrier", []string{"."}},
 	{"target/pace", []string{"internal/base/meter", "internal/base/throttle", "internal/base/uptime"}},
-	{"target/peers", with(libraries, "cluster/catalog")},
+	{"target/peers", with(libraries, "blockdev", "cluster/catalog")},
 	{"target/cache", nil},
 	{"target/segment", with(libraries, "target/cache")},
 	{"target/index", with(libraries, "target/cache")},

@@ -138,7 +138,7 @@ var scenarios = []*group{
 		code: []string{
 			"target/export/", "target/lease.go", "target/readable.go", "cluster/catalog/", "cluster/operation/", "source/authority.go",
 			"source/fenced.go", "source/lease.go", "source/planned.go", "source/role.go", "source/transitions.go", "internal/disk/clientcache/",
-			"internal/daemon/service/failover", "internal/daemon/service/preflight", "internal/daemon/service/quorum.go",
+			"internal/daemon/service/consequences", "internal/daemon/service/failover", "internal/daemon/service/preflight", "internal/daemon/service/quorum.go",
 			"internal/daemon/service/rollback.go", "internal/daemon/service/testfailover.go", "cmd/redoubt/cancel.go", "cmd/redoubt/commit.go",
 			"cmd/redoubt/failover", "cmd/redoubt/planned.go", "cmd/redoubt/preflight.go", "cmd/redoubt/rollback.go", "cmd/redoubt/unplanned.go",
 		},
@@ -182,7 +182,7 @@ var scenarios = []*group{
 		code: []string{
 			"target/export/", "target/branchpin.go", "target/receipt.go", "target/register.go", "source/", "journal/branch",
 			"internal/disk/branch", "internal/restore/receipt/", "internal/daemon/service/branches.go", "cmd/redoubt/branch.go",
-			"cmd/redoubt/losses.go", "cmd/redoubt/receipt.go",
+			"internal/daemon/service/consequences_points.go", "cmd/redoubt/receipt.go",
 		},
 	},
 	{
