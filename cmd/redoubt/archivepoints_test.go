@@ -59,6 +59,8 @@ func TestRestoreOfASuspectPointNeedsAt(t *testing.T) {
 	bucket, err := archive.Connect(archive.Config{URL: dir})
 	check(err)
 	defer bucket.Close()
+	_, err = bucket.Prepare(t.Context())
+	check(err)
 	points, err := recovery.List(t.Context(), bucket, id, "")
 	check(err)
 	group := points[0].Group

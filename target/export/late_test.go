@@ -27,7 +27,7 @@ func (s *oneNode) deliverLate(run ship.Run, first redoubt.LSN, letters string) (
 	s.check(err)
 	done := make(chan error, 1)
 	a.Stream.Append(d, func(_ redoubt.Position, err error) { done <- err })
-	a.Stream.Close() // which ends the batch
+	defer a.Stream.Close()
 	return a.Stored, <-done
 }
 

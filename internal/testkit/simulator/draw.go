@@ -410,8 +410,8 @@ func (s *site) drawMove(chosen []theme) []string {
 
 // expand turns the text of a move into steps.
 func (s *site) expand(text string) (steps []string) {
-	if strings.Contains(text, anyCommand) {
-		text = strings.Replace(text, anyCommand, s.drawCommands(), 1)
+	if before, after, found := strings.Cut(text, anyCommand); found {
+		text = before + s.drawCommands() + after
 	}
 	drawn := map[string]string{}
 	for step := range strings.SplitSeq(text, ";") {
