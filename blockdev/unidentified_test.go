@@ -30,7 +30,7 @@ func TestUnidentifiedClientsAreRefusedOnlyIfAnOldOneCanReturn(t *testing.T) {
 			sv.turn("one")
 			l, err := net.Listen("tcp", "127.0.0.1:0")
 			noError(t, err)
-			go sv.s.Serve(l)
+			go func() { _ = sv.s.Serve(l) }() // It ends with the server.
 			connect := func(export string) (*client, error) {
 				nc, err := net.Dial("tcp", l.Addr().String())
 				noError(t, err)
