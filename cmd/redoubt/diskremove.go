@@ -15,7 +15,7 @@ func removeDiskCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "remove GROUP DISK", Short: "remove a disk from its group while the other disks stay in use", Args: args("GROUP", "DISK"),
 		Long: `Run it on the host, after stopping the disk's clients; disconnecting them needs your confirmation.
-The image keeps all writes. Earlier recovery points still contain the disk; later ones do not. If
+The image keeps all writes that reached the disk. Earlier recovery points still contain the disk; later ones do not. If
 the configuration file lists the disk, remove it there afterwards. If you add the disk again, it
 counts as a new disk.
 

@@ -100,7 +100,7 @@ func (r *rollback) run(ctx context.Context, request *adminv1.RollbackRequest) er
 	ctx, w := a.waitFor(ctx, "the rollback of "+id+" to "+r.point.Point, id)
 	out, err := query(ctx, a, 0, (*admin.Client).Rollback, request)
 	if w.end(); err != nil && (ctx.Err() != nil || errors.Is(err, redoubt.ErrUnavailable)) { // The node may not have been able to say this.
-		return &redoubt.Error{Op: "finish the rollback of", Object: id, Err: err, Hint: fmt.Sprintf("a rollback that has begun continues without this command, and redoubt status %s shows whether it has finished; to wait for it or to finish it, run redoubt rollback %[1]s --at %s", id, r.point.Point)}
+		return &redoubt.Error{Op: "finish the rollback of", Object: id, Err: err, Hint: fmt.Sprintf("a rollback that has begun continues without this command; run redoubt status %s, which says what to do as long as it has not finished", id)}
 	} else if err != nil {
 		return err
 	}

@@ -48,7 +48,7 @@ func (n Node) disconnected(g *source.Group, group, disk string) *adminv1.Consequ
 	u, _ := g.Users(disk)
 	users := describeUsers(&adminv1.Disk{Name: disk, Programs: u.Programs, Mounts: u.Mounts, UnknownClients: uint32(u.Unknown)}, n.Name)
 	c := loss(admin.KindClients, fmt.Sprint("disconnect ", group, " ", users), users+": these clients would be disconnected, and lose the data that they have not yet written to the disk",
-		"first stop the clients, or unmount the disk and run redoubt disk detach")
+		stopClientsHint)
 	c.Group, c.Disk, c.Place, c.Count = group, disk, n.Name, uint64(max(len(u.Programs)+u.Unknown, 1))
 	return c
 }

@@ -352,7 +352,7 @@ func (s *failovers) nodesWithTests(id redoubt.GroupID) []redoubt.NodeID {
 	return nodes
 }
 
-// ofCleanup returns the clients of the tests that a request names on these nodes, except for their own VMs.
+// ofCleanup returns the writes and clients of the tests that a request names on these nodes. Their own VMs do not count.
 func (s *failovers) ofCleanup(ctx context.Context, r *adminv1.CleanupTestRequest, nodes []redoubt.NodeID) []*adminv1.Consequence {
 	named := func(x *adminv1.Export) bool {
 		if r.GetLabel() != "" {
@@ -370,6 +370,11 @@ func (s *failovers) ofCleanup(ctx context.Context, r *adminv1.CleanupTestRequest
 			}
 			for _, d := range usedByOthers(x) {
 				list = append(list, cutOff(x, d, "cleaning up test failover "+x.Id+" disconnects these clients, and deletes what they have written", stopClientsHint)...)
+			}
+			if x.OverlayBytes > 0 { // A test is disposable, so this needs no acceptance.
+				c := notice("what was written to test failover " + x.Id + " is discarded")
+				c.Group, c.Place = x.Group, x.Node
+				list = append(list, c)
 			}
 		}
 		return list

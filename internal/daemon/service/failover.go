@@ -120,8 +120,8 @@ func (s *failovers) troubleAtHome(id redoubt.GroupID) []string {
 	return nil
 }
 
-// sourceAnswers warns that an unplanned failover takes production from a source that
-// is there. It is asked before that.
+// sourceAnswers warns that an unplanned failover may take production from a source that
+// was there a moment ago. It is asked before that.
 func (s *failovers) sourceAnswers(id redoubt.GroupID) []string {
 	g, ok := s.target.Node.Catalog().Group(id)
 	if !ok || g.Writer != catalog.SourceWriter(g.Source) || g.State == catalog.StateUnprotected {
@@ -129,7 +129,7 @@ func (s *failovers) sourceAnswers(id redoubt.GroupID) []string {
 	}
 	heard := s.target.Store.LastHeard(id)
 	if ago := max(0, time.Since(heard)); ago < contactFresh {
-		return []string{fmt.Sprintf("host %s is still running (last contact %s ago): an unplanned failover takes the disks away from its applications and may lose their last writes; %s", g.Source, ago.Round(time.Millisecond), s.insteadOfUnplanned(id))}
+		return []string{fmt.Sprintf("if host %s is still running (last contact %s ago), an unplanned failover takes the disks away from its applications and may lose their last writes; %s", g.Source, ago.Round(time.Millisecond), s.insteadOfUnplanned(id))}
 	}
 	return nil
 }
@@ -139,7 +139,11 @@ func (s *failovers) insteadOfUnplanned(id redoubt.GroupID) string {
 	if len(s.target.suspicionReasons(id)) > 0 { // A planned failover would keep the encrypted data.
 		return "ransomware may be running there, so isolate the host, and fail over with `--at latest-clean`"
 	}
-	return fmt.Sprintf("`redoubt failover planned %s` loses no writes", id)
+	advice := fmt.Sprintf("`redoubt failover planned %s` loses no writes", id)
+	if g, _ := s.target.Node.Catalog().Group(id); g.State == catalog.StatePaused {
+		advice = fmt.Sprintf("after `redoubt group resume %s`, %s", id, advice)
+	}
+	return advice
 }
 
 // ChangeRecoveryPoint opens another point instead.
