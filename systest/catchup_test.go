@@ -234,7 +234,7 @@ func TestFailoverDuringCatchUp(t *testing.T) {
 	early := f.head()
 	f.change(50)
 	last := f.away(func() { f.change(40) })
-	f.link(lan.Way{Rate: slow / 16}) // it goes on while points are judged, also on a busy machine
+	f.link(lan.Way{Rate: slow / 32}) // it goes on while points are judged, also on a busy machine
 	gap := f.catching()
 	if gap.AfterLsn != uint64(last.LSN) {
 		t.Fatalf("the gap is after %d, want %s", gap.AfterLsn, last)

@@ -184,8 +184,8 @@ func TestBookmarksAndChecks(t *testing.T) {
 	b.must(os.WriteFile(receipt, []byte(text), 0o600))
 	out, err := b.site.Run(b.ctx, "check", "verify-receipt", receipt, "--ca", filepath.Join(target.Dir, "id", "ca.crt"))
 	b.must(err)
-	// The model does not know of the bookmarks: three until there, with its own.
-	if want := b.rootHash(redoubt.Position{Epoch: 1, LSN: setAt.LSN - 3}); !strings.Contains(out, "target/"+target.Name) || !strings.Contains(out, want) || check.RootSha256 != want {
+	// The model does not know of the three bookmarks up to there, nor of the record of the first thaw.
+	if want := b.rootHash(redoubt.Position{Epoch: 1, LSN: setAt.LSN - 4}); !strings.Contains(out, "target/"+target.Name) || !strings.Contains(out, want) || check.RootSha256 != want {
 		t.Errorf("receipt\n%s\nroot %s, the model has %s", out, check.RootSha256, want)
 	}
 	points, err := b.site.Run(b.ctx, "--socket", target.AdminSocket(), "points", groupName, "-n", "1000")

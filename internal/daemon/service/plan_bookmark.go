@@ -54,11 +54,17 @@ func groupPoints(c *catalog.Catalog, groups []string, point string, opened map[s
 
 // checkNewestBookmarks refuses a run at a bookmark if any group's newest one of that name cannot be
 // used. groupPoints knows only the stored ones, and might choose an older set for all groups.
+// That is allowed only if a host is lost, because its part of the newer set will never arrive.
 func (t *Target) checkNewestBookmarks(ctx context.Context, groups []string, point string) error {
 	if !strings.HasPrefix(point, "bookmark:") {
 		return nil
 	}
+	chosen, _ := groupPoints(t.Node.Catalog(), groups, point, nil) // The caller reports its error.
 	for _, err := range askEach(groups, previewParallel, func(group string) error {
+		hostLost := time.Since(t.Store.LastHeard(redoubt.GroupID(group))) >= contactFresh
+		if inCommonSet := chosen[group].point != point; inCommonSet && hostLost {
+			return nil
+		}
 		_, err := t.find(ctx, redoubt.GroupID(group), point)
 		return err
 	}) {
