@@ -198,7 +198,7 @@ func (d *drill) leave() {
 	branches := &adminv1.ListBranchesResponse{}
 	d.must(d.site.Call(d.ctx, d.host, branches, "branch", "list", "shop"))
 	for _, b := range branches.Branches {
-		d.run(typed{"host1", "redoubt branch remove shop " + b.Id})
+		d.run(typed{"host1", "redoubt branch remove shop --yes " + b.Id})
 	}
 	page, err := os.ReadFile("../docs/guides/remove.md")
 	d.must(err)
