@@ -137,7 +137,8 @@ func (b *captureBed) startDaemon(h captureHost) {
 
 // try runs redoubt on a host, and returns all that it prints.
 func (b *captureBed) try(h captureHost, args ...string) (string, error) {
-	out, err := h.Command(b.ctx, append([]string{filepath.Join(b.site.BinDir, "redoubt"), "--socket", h.daemon.AdminSocket()}, args...)...).CombinedOutput()
+	program := filepath.Join(b.site.BinDir, "redoubt")
+	out, err := h.Command(b.ctx, append([]string{program, "--socket", h.daemon.AdminSocket()}, site.WithYes(b.ctx, program, args)...)...).CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%s# redoubt %s: %w\n%s", h.daemon.Name, strings.Join(args, " "), err, out)
 	}

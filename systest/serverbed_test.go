@@ -184,7 +184,8 @@ func (b *serverBed) atSite(args ...string) string {
 func (b *serverBed) tryAtSite(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(b.ctx, serverPatience)
 	defer cancel()
-	out, err := b.host.Command(ctx, append([]string{filepath.Join(binDir, "redoubt"), "--socket", b.node.AdminSocket()}, args...)...).CombinedOutput()
+	program := filepath.Join(binDir, "redoubt")
+	out, err := b.host.Command(ctx, append([]string{program, "--socket", b.node.AdminSocket()}, site.WithYes(ctx, program, args)...)...).CombinedOutput()
 	return string(out), err
 }
 

@@ -167,7 +167,7 @@ func TestBisect(t *testing.T) {
 
 	b.must(b.site.Targets[2].Start())
 	b.sh(commands + `mark s1 0; fill s1 30; host bookmark g kept; lsn s1 >good; stored; node retention pin g kept bookmark:kept
-		fill s1 30; lsn s1 >pruned; mark s1 88; fill s1 30; sleep 3; fill s1 1; stored; node retention set g every=1s
+		fill s1 30; lsn s1 >pruned; mark s1 88; fill s1 30; sleep 3; fill s1 1; stored; node retention set g every=1s --yes
 		# A pruning pass comes once a minute, and keeps any point that is open, so the wait must not open one.
 		await "fill s1 1; node points g -n 10000 >list && ! grep -qw $(lsn s1) list" 180
 		exits 3 'point' node export g/a --at $(cat pruned) --force --to copy; finds $(cat good) --good bookmark:kept`)

@@ -69,7 +69,8 @@ func (b *hypervisorBed) typed(h *virt.Host, args ...string) *exec.Cmd {
 	if h == b.away {
 		n = b.site.Targets[0]
 	}
-	return h.Command(b.ctx, append([]string{filepath.Join(cmp.Or(b.bin, binDir), "redoubt"), "--socket", n.AdminSocket()}, args...)...)
+	program := filepath.Join(cmp.Or(b.bin, binDir), "redoubt")
+	return h.Command(b.ctx, append([]string{program, "--socket", n.AdminSocket()}, site.WithYes(b.ctx, program, args)...)...)
 }
 
 // on runs a command that must succeed, and returns what it prints.

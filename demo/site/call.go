@@ -50,9 +50,7 @@ func (s *Site) run(ctx context.Context, args ...string) error {
 
 func (s *Site) output(ctx context.Context, args ...string) ([]byte, error) {
 	program := filepath.Join(s.BinDir, "redoubt")
-	if slices.Contains(admin.Accepted(ctx), admin.AcceptAll) && takesYes(ctx, program, args) {
-		args = append(slices.Clone(args), "--yes")
-	}
+	args = WithYes(ctx, program, args)
 	cmd := exec.CommandContext(ctx, program, args...)
 	var out, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &stderr
@@ -62,8 +60,15 @@ func (s *Site) output(ctx context.Context, args ...string) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// takesYes reports whether args name a command that can destroy something, and that has the flag
-// --yes in this program, which may be of an earlier release.
+// WithYes adds --yes to args if ctx accepts everything, and they name a command that can destroy
+// something. program may be of an earlier release, whose command lacks the flag.
+func WithYes(ctx context.Context, program string, args []string) []string {
+	if slices.Contains(admin.Accepted(ctx), admin.AcceptAll) && takesYes(ctx, program, args) {
+		return append(slices.Clone(args), "--yes")
+	}
+	return args
+}
+
 func takesYes(ctx context.Context, program string, args []string) bool {
 	line := " " + strings.Join(args, " ") + " "
 	for _, call := range calls.All() {
