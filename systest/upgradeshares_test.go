@@ -35,7 +35,8 @@ func TestUpgradeKeepsShares(t *testing.T) {
 
 	u.install("redoubtd")
 	b.keepsShare(u, t1, test)
-	b.ok(t1, "failover cleanup GROUP")
+	b.login(t1, test, false) // The release's command cannot accept that it cuts the initiator off.
+	b.until(func() bool { return b.site.Call(b.ctx, t1, nil, "failover", "cleanup", groupName) == nil })
 	b.keepsShare(u, host, home)
 	b.shows(host, home.Target, 1)
 
