@@ -116,7 +116,7 @@ func (s *failovers) ofPlanned(ctx context.Context, g catalog.Group) []*adminv1.C
 	if !s.isServer(g) {
 		return list
 	}
-	if n := s.askHost(ctx, g, inUsePatience).GetMachine().GetBadBlocks(); n > 0 {
+	if n := s.peers.askHost(ctx, g, inUsePatience).GetMachine().GetBadBlocks(); n > 0 {
 		c := loss(admin.KindWrites, fmt.Sprint(g.UUID, "/bad-blocks/", n),
 			fmt.Sprintf("server %s cannot read %d of its blocks of 4 KiB, so the copy gets their earlier content, or zeros", g.Source, n),
 			"run redoubt status "+string(g.ID)+" to see the sectors, and restore the files that they belong to")
@@ -137,14 +137,27 @@ func (s *failovers) keptAttack(g catalog.Group) []*adminv1.Consequence {
 }
 
 // askHost returns the host's own view of a group, or nil if it has none or does not answer in time.
-func (s *failovers) askHost(ctx context.Context, g catalog.Group, patience time.Duration) *adminv1.Group {
-	r, _ := callHost(ctx, s.peers, patience, client.GetStatus, &adminv1.GetStatusRequest{Group: string(g.ID)})
+func (p *peers) askHost(ctx context.Context, g catalog.Group, patience time.Duration) *adminv1.Group {
+	r, _ := callHost(ctx, p, patience, client.GetStatus, &adminv1.GetStatusRequest{Group: string(g.ID)})
 	for _, view := range r.GetGroups() {
 		if view.Role == states.RoleSource && view.Uuid == g.UUID {
 			return view
 		}
 	}
 	return nil
+}
+
+// askHostInDisaster is askHost for a host that may be gone.
+func (p *peers) askHostInDisaster(ctx context.Context, g catalog.Group) *adminv1.Group {
+	if p.silent.has(g.Source) {
+		return nil
+	}
+	began := time.Now()
+	view := p.askHost(ctx, g, disasterPatience)
+	if view == nil && time.Since(began) >= disasterPatience {
+		p.silent.note(g.Source)
+	}
+	return view
 }
 
 // silentHosts remembers when hosts last let a question time out, so that a preview, the call and
@@ -165,16 +178,8 @@ func (s *failovers) ofUnplanned(ctx context.Context, g catalog.Group) []*adminv1
 		if !states.Writer(g.Writer).IsHost() {
 			return replacedClients(s.productionOf(ctx, g, disasterPatience))
 		}
-		if s.peers.silent.has(g.Source) {
-			return nil
-		}
-		began := time.Now()
-		view := s.askHost(ctx, g, disasterPatience)
-		if view != nil {
+		if view := s.peers.askHostInDisaster(ctx, g); view != nil {
 			return s.takenFromHost(ctx, g, view)
-		}
-		if time.Since(began) >= disasterPatience {
-			s.peers.silent.note(g.Source)
 		}
 		return nil
 	})
@@ -323,13 +328,14 @@ func (s *Service) ofRollback(ctx context.Context, r *adminv1.RollbackRequest) ([
 	if err != nil {
 		return nil, err
 	}
-	lost, err := s.ofRescue(ctx, s.groupNamed(r))
-	return append(rolledBack(s.groupNamed(r), point.Point, point.GetTime().AsTime()), lost...), err
+	return s.ofRollbackTo(ctx, s.groupNamed(r), point.Point, point.GetTime().AsTime())
 }
 
-func rolledBack(g catalog.Group, point string, at time.Time) []*adminv1.Consequence {
-	return concerning(g, g.Source, notice(fmt.Sprintf("this overwrites the disks of %s on %s with recovery point %s from %s; the replaced data is kept as a branch",
+func (s *failovers) ofRollbackTo(ctx context.Context, g catalog.Group, point string, at time.Time) ([]*adminv1.Consequence, error) {
+	list := concerning(g, g.Source, notice(fmt.Sprintf("this overwrites the disks of %s on %s with recovery point %s from %s; the replaced data is kept as a branch",
 		g.ID, g.Source, point, at.UTC().Format(time.RFC3339))))
+	lost, err := s.ofRescue(ctx, g)
+	return append(list, lost...), err
 }
 
 // ofStartMachine returns the loss of a production VM that is given to another runner while it runs.

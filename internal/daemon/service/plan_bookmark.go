@@ -52,29 +52,30 @@ func groupPoints(c *catalog.Catalog, groups []string, point string, opened map[s
 	return out, chooseSet(name, all, out)
 }
 
-// checkNewestBookmarks refuses a run at a bookmark if any group's newest one of that name cannot be
-// used. groupPoints knows only the stored ones, and might choose an older set for all groups.
-// That is allowed only if a host is lost, because its part of the newer set will never arrive.
-func (t *Target) checkNewestBookmarks(ctx context.Context, groups []string, point string) error {
+// startingPoints is groupPoints for a new run. It refuses a bookmark if any group's newest one of that
+// name cannot be used: groupPoints knows only the stored ones, and might choose an older set for all
+// groups. That is allowed only if a host does not answer, because its part of the newer set may never arrive.
+func (s *plans) startingPoints(ctx context.Context, groups []string, point string) (map[string]groupPoint, error) {
+	c := s.target.Node.Catalog()
+	chosen, err := groupPoints(c, groups, point, nil)
 	if !strings.HasPrefix(point, "bookmark:") {
-		return nil
+		return chosen, err
 	}
-	chosen, _ := groupPoints(t.Node.Catalog(), groups, point, nil) // The caller reports its error.
 	for _, err := range askEach(groups, previewParallel, func(group string) error {
-		hostLost := time.Since(t.Store.LastHeard(redoubt.GroupID(group))) >= contactFresh
-		if inCommonSet := chosen[group].point != point; inCommonSet && hostLost {
+		g, _ := c.Group(redoubt.GroupID(group))
+		if inCommonSet := chosen[group].point != point; inCommonSet && s.peers.askHostInDisaster(ctx, g) == nil {
 			return nil
 		}
-		_, err := t.find(ctx, redoubt.GroupID(group), point)
+		_, err := s.target.find(ctx, redoubt.GroupID(group), point)
 		return err
 	}) {
 		// A group without any bookmark of that name fails only its own step.
 		if errors.Is(err, history.ErrNewerBookmark) && errors.Is(err, redoubt.ErrState) {
-			return &redoubt.Error{Op: "run the plan at", Object: point, Err: err,
+			return nil, &redoubt.Error{Op: "run the plan at", Object: point, Err: err,
 				Hint: "try again when the bookmark has been replicated, or specify a time instead; redoubt points GROUP --bookmarks shows the times of the stored bookmarks"}
 		}
 	}
-	return nil
+	return groupPoints(s.target.Node.Catalog(), groups, point, nil) // A bookmark may have arrived meanwhile.
 }
 
 // chooseSet changes points so that all groups open one set of bookmarks, if their newest bookmarks

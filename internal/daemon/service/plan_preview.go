@@ -29,10 +29,7 @@ func (s *plans) preview(ctx context.Context, rp catalog.RecoveryPlan, p *plan.Pl
 	} else if err != nil {
 		point = "latest" // a group has no point, which its own check reports
 	}
-	if err := s.target.checkNewestBookmarks(ctx, p.GroupNames(), point); err != nil {
-		return nil, err
-	}
-	points, err := groupPoints(s.target.Node.Catalog(), p.GroupNames(), point, nil)
+	points, err := s.startingPoints(ctx, p.GroupNames(), point)
 	if err != nil {
 		return nil, err
 	}

@@ -110,10 +110,7 @@ func (s *plans) checkPoint(ctx context.Context, rp catalog.RecoveryPlan, kind ca
 	if err != nil {
 		return &redoubt.Error{Op: "read plan", Object: rp.Name, Err: err}
 	}
-	if err := s.target.checkNewestBookmarks(ctx, p.GroupNames(), point); err != nil {
-		return err
-	}
-	if _, err := groupPoints(s.target.Node.Catalog(), p.GroupNames(), point, nil); err != nil || kind != catalog.RunTest {
+	if _, err := s.startingPoints(ctx, p.GroupNames(), point); err != nil || kind != catalog.RunTest {
 		return err
 	}
 	at, err := timeline.ParsePoint(point)

@@ -100,7 +100,7 @@ func (p *preflight) assess(ctx context.Context) ([]*adminv1.Consequence, error) 
 	case r.GetKind() == rollbackKind && p.point.IsZero():
 		return nil, nil
 	case r.GetKind() == rollbackKind:
-		return rolledBack(p.g, p.point.String(), p.pointTime), nil
+		return p.ofRollbackTo(ctx, p.g, p.point.String(), p.pointTime)
 	case p.kind == catalog.JobPlanned:
 		return p.ofPlanned(ctx, p.g), nil
 	case p.kind == catalog.JobUnplanned:
