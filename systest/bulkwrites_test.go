@@ -15,9 +15,17 @@ import (
 // Long sequential writes after a failover are stored only in the history at first. They outlast a crash
 // of the serving node and the loss of another node, become local later, and reach the host.
 func TestSequentialWritesSkipTheOverlay(t *testing.T) {
-	const size, piece = 64 << 20, 128 << 10
+	if err := site.CanMount(); err != nil {
+		t.Skip(err)
+	}
+	const size, piece = 64 << 20, 512 << 10
 	bed := newBedWith(t, site.Options{SiteFlush: true}, oracle.DefaultMix(), redoubt.Disk{ID: 1, Name: "a", Size: size})
-	bed.failover(bed.site.Targets[0], bed.safe())
+	last := bed.safe()
+	// A small file system gets a small journal, for which even a busy machine writes fast enough to make a burst.
+	bed.onOwnDiskOf(bed.site.Targets[0], 5<<30)
+	bed.must(bed.site.Targets[0].Start())
+	bed.healthIs(bed.site.Targets[0], "Normal", "")
+	bed.failover(bed.site.Targets[0], last)
 	b := &productionBed{abroad: &abroad{bed: bed, prod: bed.site.Targets[0]}}
 	b.reversed()
 	b.awaitStandby()
@@ -50,7 +58,7 @@ func TestSequentialWritesSkipTheOverlay(t *testing.T) {
 		}
 	}
 
-	b.until(overwrite)                                  // A busy machine may write too slowly for a backlog.
+	b.until(overwrite)
 	awaitNone((*adminv1.GroupFigures).GetUnsyncedBytes) // Otherwise the journal would replay them.
 	for _, n := range b.otherNodes() {
 		n.Kill() // or one would take over

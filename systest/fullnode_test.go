@@ -58,9 +58,15 @@ type nodeDisk struct {
 // room that it had reserved.
 func (b *bed) onOwnDisk(n *site.Node) *nodeDisk {
 	b.Helper()
+	return b.onOwnDiskOf(n, 3<<30)
+}
+
+// onOwnDiskOf is onOwnDisk with another size.
+func (b *bed) onOwnDiskOf(n *site.Node, size int64) *nodeDisk {
+	b.Helper()
 	n.Kill()
 	data, img := filepath.Join(n.Dir, "data"), filepath.Join(n.Dir, "fs.img")
-	b.must(errors.Join(os.Rename(data, data+".old"), os.Mkdir(data, 0o700), os.WriteFile(img, nil, 0o600), os.Truncate(img, 3<<30)))
+	b.must(errors.Join(os.Rename(data, data+".old"), os.Mkdir(data, 0o700), os.WriteFile(img, nil, 0o600), os.Truncate(img, size)))
 	tool(b, "mke2fs", "-q", "-F", "-t", "ext4", "-m", "0", img)
 	tool(b, "mount", "-o", "loop", img, data)
 	b.Cleanup(func() {
