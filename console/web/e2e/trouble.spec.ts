@@ -62,6 +62,7 @@ test("without a majority no failover is offered, and nothing waits silently", as
   await page.goto("/#/groups/wiki/failover?kind=unplanned");
   await page.route(/UnplannedFailover|ListPolicies/, () => {}); // a node that hangs
   await button(page, "Start unplanned failover").click();
+  await dialog.getByLabel("Disconnect the clients").check();
   await dialog.getByLabel("Type wiki to confirm").fill("wiki");
   await button(dialog, "Start unplanned failover").click();
   await expect(dialog).toContainText("The operation has not finished yet");
