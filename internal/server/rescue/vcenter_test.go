@@ -143,7 +143,7 @@ func TestVMFailbackInAPlan(t *testing.T) {
 	v.checkClean(vcenter.PoweredOff)
 
 	v.noNetwork.Store(false)
-	v.run(true, "", failBack)
+	v.run(true, "", failBack+" --yes") // The VM exists now, so its disks are overwritten.
 	if v.checkHome(); v.options.Load().Networks[0].String() != "192.0.2.9/24" {
 		t.Error("the image has the networks", v.options.Load().Networks)
 	}
