@@ -157,8 +157,10 @@ func TestTakeoverDisconnectsClientsOnAllNodes(t *testing.T) {
 		if old[i].writes() {
 			t.Errorf("the old client on %s still writes", n.Name)
 		}
-		if n == frozen { // Until it has learned of the takeover, it accepts clients and then disconnects them.
-			b.until(func() bool { return b.qemuIO(b.addressOn(n, "a")).writes() })
+		if n == frozen { // Until it has learned of the takeover, it disconnects new clients, or serves them read-only.
+			b.until(func() bool {
+				return exec.CommandContext(b.ctx, "qemu-io", "-f", "raw", "-c", "write -P 7 0 4096", b.addressOn(n, "a").Uri).Run() == nil
+			})
 		} else if !b.qemuIO(b.addressOn(n, "a")).writes() {
 			t.Errorf("a new client on %s cannot write", n.Name)
 		}
