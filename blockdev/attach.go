@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"time"
@@ -69,6 +70,8 @@ func Attach(ctx context.Context, o AttachOptions) (dev string, err error) {
 	if o.Reconnect && o.Device == "" {
 		return "", &redoubt.Error{Op: "reconnect", Object: o.Export, Err: redoubt.ErrInvalid, Hint: "specify the NBD device that has lost its connection"}
 	}
+	runtime.LockOSThread() // See describeDevice.
+	defer runtime.UnlockOSThread()
 	k, err := dialKernel()
 	if err != nil {
 		return "", err
@@ -145,9 +148,10 @@ func backend(description, export string) string {
 	return strings.TrimPrefix(description+"/"+name, "/")
 }
 
-// describeDevice lets the server recognise the connections that a device already has.
+// describeDevice lets the server recognise the connections that a device already has. It identifies
+// the device by its attribute "pid", which is the ID of the thread that attaches it, not of the process.
 func (o *AttachOptions) describeDevice() *deviceOption {
-	d := &deviceOption{share: o.Share}
+	d := &deviceOption{share: o.Share, attachedBy: int32(unix.Gettid())}
 	if o.Reconnect {
 		pid, _ := strconv.ParseInt(sysfs.Device("/sys/block/"+filepath.Base(o.Device)).Attribute("pid"), 10, 32) // 0 if it is not attached
 		d.attachedBy = int32(pid)

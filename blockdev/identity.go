@@ -154,7 +154,7 @@ func statOf(pid int32) processStat {
 // A device outlives the process that attached it, and may get further connections from another one.
 type deviceOption struct {
 	announced  bool
-	attachedBy int32 // 0 for a new device
+	attachedBy int32 // the thread in the device's attribute "pid"; 0 if it is unknown
 	share      bool
 }
 
