@@ -7,8 +7,12 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/site/calls"
 )
 
 // The kinds of a Consequence.
@@ -95,4 +99,10 @@ func RequireAccepted(ctx context.Context, op, object string, consequences []*adm
 	return &redoubt.Error{Op: op, Object: object,
 		Err:  &ConsentError{Consequences: open, Err: fmt.Errorf("%s: %w", strings.Join(texts, "; "), redoubt.ErrState)},
 		Hint: strings.Join(append(hints, "to accept this, repeat the command with --yes"), "; ")}
+}
+
+// PreviewOf returns the request with which PreviewCall reports the consequences of another request.
+func PreviewOf(request proto.Message) *adminv1.PreviewCallRequest {
+	text, _ := protojson.Marshal(request) // It fails for invalid UTF-8, and the daemon refuses an empty text.
+	return &adminv1.PreviewCallRequest{Method: calls.MethodOf(request), Request: string(text)}
 }

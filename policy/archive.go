@@ -84,9 +84,6 @@ func (a Archive) String() string {
 	return text
 }
 
-// Archive returns the schedule of a group with these labels. Like RPO, it is cheap.
-func (s Set) Archive(group Labels) Archive { return parseArchive(s.value(KeyArchive, group)) }
-
 // WeakerThan reports whether a archives less often than b, or keeps the points of any tier for less time.
 func (a Archive) WeakerThan(b Archive) bool {
 	if a.Every == 0 || b.Every == 0 {

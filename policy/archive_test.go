@@ -24,7 +24,7 @@ func TestArchiveScheduleOfTheStrongestPolicy(t *testing.T) {
 		"gold":    {At: "latest-app", Every: 90 * time.Minute, Keep: 36 * time.Hour},
 		"scratch": {},
 	} {
-		if got := s.Archive(Labels{"tier": tier}); got != want {
+		if got := s.Protection("g", Labels{"tier": tier}).Archive(); got != want {
 			t.Errorf("tier %s: got %v, want %v", tier, got, want)
 		}
 	}

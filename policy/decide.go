@@ -90,10 +90,36 @@ func (d Decision) Value(key string) (value string, said bool) {
 	return "", false
 }
 
-// Checks returns the recovery checks that hold.
-func (d Decision) Checks() []Check {
-	if p := d.By[KeyChecks]; p != nil {
-		return p.Checks
+// Overrides reports whether stronger policies decide all the keys of a policy that has some.
+func (d Decision) Overrides(p *Policy) bool {
+	for key := range p.Values {
+		if d.By[key].Name == p.Name {
+			return false
+		}
 	}
-	return nil
+	return len(p.Values) > 0
+}
+
+// Strongest returns the policy from which Decide takes a key, or nil. It is much cheaper than Decide.
+func (s Set) Strongest(key string, group Labels) (strongest *Policy) {
+	for i := range s.Policies {
+		p := &s.Policies[i]
+		if _, said := p.Values[key]; !said || !p.Match.Selects(s.Host, group) {
+			continue
+		}
+		if strongest == nil {
+			strongest = p
+		} else if order, _ := rank(p, strongest); order < 0 {
+			strongest = p
+		}
+	}
+	return strongest
+}
+
+// value returns what the strongest matching policy says about a key, or "" if none sets it.
+func (s Set) value(key string, group Labels) string {
+	if p := s.Strongest(key, group); p != nil {
+		return p.Values[key]
+	}
+	return ""
 }

@@ -8,13 +8,6 @@ import (
 // KeyDetectionOff lists the groups in which the secondary site does not look for mass encryption.
 const KeyDetectionOff = "detection_off"
 
-// DetectionOff reports whether the policies turn detection off for the group with this name. Labels
-// of groups play no part, because their host chooses them.
-func (s Set) DetectionOff(group string) bool {
-	list, _ := s.Decide(nil).Value(KeyDetectionOff)
-	return listsGroup(list, group)
-}
-
 func listsGroup(list, group string) bool {
 	return slices.ContainsFunc(strings.Split(list, ","), func(name string) bool { return name == group || name == "*" })
 }

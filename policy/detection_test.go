@@ -16,10 +16,10 @@ func TestOnlyTheSiteTurnsDetectionOff(t *testing.T) {
 		}
 		set.Policies = append(set.Policies, *p)
 	}
-	if !set.DetectionOff("db") || set.DetectionOff("db2") {
+	if !set.Protection("db", nil).DetectionOff() || set.Protection("db2", nil).DetectionOff() {
 		t.Error("the list does not apply to exactly its groups")
 	}
-	if set.Host = (policy.Labels{"env": "lab"}); !set.DetectionOff("db2") {
+	if set.Host = (policy.Labels{"env": "lab"}); !set.Protection("db2", nil).DetectionOff() {
 		t.Error("* does not apply to all groups of a matching host")
 	}
 	for text, want := range map[string]string{

@@ -14,7 +14,7 @@ const (
 	Pending   State = "pending"   // not yet: the host may be away
 	Deviation State = "deviation" // something else was chosen for this group, and wins
 	Failed    State = "failed"    // it was tried
-	Held      State = "held"      // it would shorten retention, and waits for an operator
+	Held      State = "held"      // it would weaken protection, and waits for an operator
 )
 
 // Setting is one key of a group: what the policies want, and what is.

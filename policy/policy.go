@@ -43,6 +43,9 @@ type Match struct {
 
 func (m Match) size() int { return len(m.Hosts) + len(m.Groups) }
 
+// Selects reports whether m chooses a group with these labels, on a host with those.
+func (m Match) Selects(host, group Labels) bool { return host.has(m.Hosts) && group.has(m.Groups) }
+
 // Labels are those of a host or of a group. No value is empty.
 type Labels map[string]string
 
@@ -53,6 +56,16 @@ func (l Labels) String() string {
 		pairs = append(pairs, name+"="+l[name])
 	}
 	return strings.Join(pairs, ",")
+}
+
+// has reports whether l includes all of wanted.
+func (l Labels) has(wanted Labels) bool {
+	for name, value := range wanted {
+		if l[name] != value {
+			return false
+		}
+	}
+	return true
 }
 
 // lacks returns those of wanted that l does not have.

@@ -117,7 +117,7 @@ func TestDecide(t *testing.T) {
 	for range 20 {
 		rng.Shuffle(len(s.Policies), reflect.Swapper(s.Policies))
 		for _, d := range []Decision{s.Decide(gold), s.Narrow().Decide(gold)} {
-			if !maps.EqualFunc(d.By, want, func(p *Policy, name string) bool { return p.Name == name }) || len(d.Checks()) != 0 {
+			if !maps.EqualFunc(d.By, want, func(p *Policy, name string) bool { return p.Name == name }) || d.By[KeyChecks] != nil && len(d.By[KeyChecks].Checks) != 0 {
 				t.Fatal(d.By)
 			}
 		}

@@ -12,7 +12,15 @@ import (
 const (
 	MethodFetch  = "policy.fetch"  // Question -> Answer
 	MethodReport = "policy.report" // Report -> nothing
+
+	MethodPreview = "policy.preview" // Relabelling -> the results of DescribeWeakening
 )
+
+// A Relabelling asks how other labels would weaken the protection of a group.
+type Relabelling struct {
+	Group  string `json:"group"`
+	Labels Labels `json:"labels"`
+}
 
 // Question asks for the host's policies.
 type Question struct {

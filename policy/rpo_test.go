@@ -19,7 +19,7 @@ func TestRPOTargetFollowsTheStrongestPolicy(t *testing.T) {
 		labels := Labels{"tier": tier}
 		explained := set.Explain("h", "g", Group{Labels: labels}).Settings
 		last := explained[len(explained)-1]
-		if got := set.RPO(labels); got != want || last.Key != KeyRPO || last.InForce != timeline.FormatSpan(want) {
+		if got := set.Protection("g", labels).RPO(); got != want || last.Key != KeyRPO || last.InForce != timeline.FormatSpan(want) {
 			t.Errorf("%s: the target is %v, explained as %+v; want %v", tier, got, last, want)
 		}
 	}

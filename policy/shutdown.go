@@ -15,14 +15,6 @@ const (
 	maxShutdownGrace     = 30 * timeline.Day
 )
 
-// ShutdownGrace returns the grace period of a group with these labels.
-func (s Set) ShutdownGrace(group Labels) time.Duration {
-	if grace, err := timeline.ParseSpan(s.value(KeyShutdownGrace, group)); err == nil && grace > 0 {
-		return grace
-	}
-	return defaultShutdownGrace
-}
-
 func (r *reader) shutdownGrace() {
 	if r.ShutdownGrace == nil {
 		return

@@ -9,7 +9,7 @@ import (
 func TestShutdownGrace(t *testing.T) {
 	set := Set{Policies: parse(t, "{name: lab, match: {groups: {tier: lab}}, shutdown_grace: 3d}")}
 	for tier, want := range map[string]time.Duration{"lab": 72 * time.Hour, "gold": defaultShutdownGrace} {
-		if got := set.ShutdownGrace(Labels{"tier": tier}); got != want {
+		if got := set.Protection("g", Labels{"tier": tier}).ShutdownGrace(); got != want {
 			t.Errorf("%s: got %v, want %v", tier, got, want)
 		}
 	}

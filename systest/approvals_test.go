@@ -57,9 +57,14 @@ func TestCallsThatNeedApprovalAreHeld(t *testing.T) {
 	// A policy that protects more needs no approval. One that protects less does, and still raises its alert.
 	ok(as("alice", "policy", "put", file("vault", "name: vault\nmatch: {hosts: {env: prod}}\narchive: {every: 1d, keep: 60d}\n")))
 	blind := []string{"policy", "put", file("blind", fmt.Sprintf("name: blind\ndetection_off: [%s]\n", groupName))}
-	b.failsWith("turn off the detection of mass encryption in group " + groupName)(as("alice", blind...))
-	ok(as("bob", "approve", b.heldRequests(t1)[0].Id))
 	ok(as("alice", blind...))
+	request := b.heldRequests(t1)[0]
+	if request.Summary != "turn off the detection of mass encryption in group "+groupName || request.ApprovalsMissing != 1 {
+		t.Fatalf("the request is %v", request)
+	}
+	ok(as("bob", "approve", request.Id, "--skip-delay"))
+	ok(as("alice", "approve", request.Id, "--skip-delay"))
+	b.requestsEnd(t1, "AcceptPolicy done")
 	b.eventually("the alert", func() bool {
 		return slices.ContainsFunc(web.Accepted(), func(m inbox.Message) bool { return strings.Contains(m.Body, "protection-reduced") })
 	})
@@ -83,9 +88,6 @@ func TestCallsThatNeedApprovalAreHeld(t *testing.T) {
 		"RemoveArchive":   callOf(c.RemoveArchive, &adminv1.RemoveArchiveRequest{}),
 		"ShareDisk":       callOf(c.ShareDisk, &adminv1.ShareDiskRequest{Group: groupName, Disk: "image", Initiators: []string{siteInitiator}, Secret: "a-secret-of-16ch"}),
 		"AcceptEvents":    callOf(c.AcceptEvents, &adminv1.AcceptEventsRequest{Reason: "a test"}),
-		"PutPolicy":       callOf(c.PutPolicy, &adminv1.PutPolicyRequest{Text: []byte("name: vault\narchive: {every: 1d, keep: 2d}\n")}),
-		"DeletePolicy":    callOf(c.DeletePolicy, &adminv1.DeletePolicyRequest{Name: "vault"}),
-		"LabelHost":       callOf(c.LabelHost, &adminv1.LabelHostRequest{Name: host.Name, Remove: []string{"env"}}),
 	}
 	for method, call := range calls {
 		if err := call(b.ctx); err == nil || !strings.Contains(err.Error(), "waits for approval by two") {

@@ -252,9 +252,18 @@ func TestASecondPersonMustApprove(t *testing.T) {
 	b.must(b.site.Call(b.ctx, host, nil, "protect", image, "--group", groupName, "--label", "tier=gold"))
 	b.inStateAt(t1, "Protected")
 	ok(alice("protect", image, "--group", groupName, "--label", "tier=gold", "--host", host.Name))
-	relabel := []string{"--label", "tier=none", "--host", host.Name} // Other labels could select other policies.
-	b.failsWith("the site has approvers")(alice(append([]string{"group", "set", groupName}, relabel...)...))
-	b.failsWith("already exists")(alice(append([]string{"protect", image, "--group", groupName}, relabel...)...))
+	b.must(os.WriteFile(b.dir+"/gold", []byte("{name: gold, match: {groups: {tier: gold}}, rpo: 30s}"), 0o600))
+	ok(alice("policy", "put", b.dir+"/gold"))
+	relabel := []string{"group", "set", groupName, "--label", "tier=none", "--host", host.Name}
+	b.eventually("the preview of the labels", func() bool {
+		return strings.Contains(ok(alice(append(relabel, "--dry-run")...)), "relax the RPO target of group "+groupName)
+	})
+	ok(alice(relabel...))
+	b.eventually("the held target", func() bool {
+		return strings.Contains(ok(alice("policy", "explain", groupName)), "held: currently 30s") && strings.Contains(ok(alice("status")), "policy gold no longer matches")
+	})
+	ok(alice("policy", "accept", groupName))
+	ok(alice("policy", "remove", "gold"))
 	for _, step := range [][]string{{"failover", "test"}, {"failover", "cleanup"}, {"failover", "unplanned"}, {"failover", "commit"}, {"reverse", "--wait"}, {"failback"}} {
 		ok(alice(append(step, groupName)...))
 	}

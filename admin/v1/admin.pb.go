@@ -10592,7 +10592,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
 	"\vdescription\x18\a \x01(\tR\vdescription\x12\x18\n" +
 	"\arequest\x18\b \x01(\tR\arequest\x12A\n" +
-	"\fconsequences\x18\t \x03(\v2\x1d.redoubt.admin.v1.ConsequenceR\fconsequences2\x96z\n" +
+	"\fconsequences\x18\t \x03(\v2\x1d.redoubt.admin.v1.ConsequenceR\fconsequences2\xf5z\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -10766,7 +10766,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\fDeletePolicy\x12%.redoubt.admin.v1.DeletePolicyRequest\x1a&.redoubt.admin.v1.DeletePolicyResponse\x12e\n" +
 	"\rExplainPolicy\x12&.redoubt.admin.v1.ExplainPolicyRequest\x1a'.redoubt.admin.v1.ExplainPolicyResponse\"\x03\x90\x02\x01\x12]\n" +
 	"\fAcceptPolicy\x12%.redoubt.admin.v1.AcceptPolicyRequest\x1a&.redoubt.admin.v1.AcceptPolicyResponse\x12T\n" +
-	"\tLabelHost\x12\".redoubt.admin.v1.LabelHostRequest\x1a#.redoubt.admin.v1.LabelHostResponse\x12N\n" +
+	"\tLabelHost\x12\".redoubt.admin.v1.LabelHostRequest\x1a#.redoubt.admin.v1.LabelHostResponse\x12]\n" +
+	"\fEditPolicies\x12%.redoubt.admin.v1.EditPoliciesRequest\x1a&.redoubt.admin.v1.EditPoliciesResponse\x12N\n" +
 	"\aPutPlan\x12 .redoubt.admin.v1.PutPlanRequest\x1a!.redoubt.admin.v1.PutPlanResponse\x12b\n" +
 	"\fValidatePlan\x12%.redoubt.admin.v1.ValidatePlanRequest\x1a&.redoubt.admin.v1.ValidatePlanResponse\"\x03\x90\x02\x01\x12Y\n" +
 	"\tListPlans\x12\".redoubt.admin.v1.ListPlansRequest\x1a#.redoubt.admin.v1.ListPlansResponse\"\x03\x90\x02\x01\x12S\n" +
@@ -11061,143 +11062,145 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*ExplainPolicyRequest)(nil),         // 260: redoubt.admin.v1.ExplainPolicyRequest
 	(*AcceptPolicyRequest)(nil),          // 261: redoubt.admin.v1.AcceptPolicyRequest
 	(*LabelHostRequest)(nil),             // 262: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),               // 263: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),          // 264: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),             // 265: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),               // 266: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),            // 267: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),             // 268: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),            // 269: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),       // 270: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),         // 271: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),         // 272: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),        // 273: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),           // 274: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),         // 275: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),      // 276: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),        // 277: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),            // 278: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),          // 279: redoubt.admin.v1.GetTimelineResponse
-	(*ListSuspicionsResponse)(nil),       // 280: redoubt.admin.v1.ListSuspicionsResponse
-	(*CloseSuspicionResponse)(nil),       // 281: redoubt.admin.v1.CloseSuspicionResponse
-	(*ResolvePointResponse)(nil),         // 282: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),            // 283: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),             // 284: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),     // 285: redoubt.admin.v1.ListFileVersionsResponse
-	(*RestoreFilesResponse)(nil),         // 286: redoubt.admin.v1.RestoreFilesResponse
-	(*ListEventsResponse)(nil),           // 287: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),         // 288: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),         // 289: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),        // 290: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),   // 291: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),         // 292: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),         // 293: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),        // 294: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),          // 295: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil),  // 296: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),        // 297: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),       // 298: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),              // 299: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),        // 300: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),        // 301: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),      // 302: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                 // 303: redoubt.admin.v1.LockSettings
-	(*GetSafeguardsResponse)(nil),        // 304: redoubt.admin.v1.GetSafeguardsResponse
-	(*SetSafeguardsResponse)(nil),        // 305: redoubt.admin.v1.SetSafeguardsResponse
-	(*ListRequestsResponse)(nil),         // 306: redoubt.admin.v1.ListRequestsResponse
-	(*ApproveRequestResponse)(nil),       // 307: redoubt.admin.v1.ApproveRequestResponse
-	(*CancelRequestResponse)(nil),        // 308: redoubt.admin.v1.CancelRequestResponse
-	(*ResynchroniseResponse)(nil),        // 309: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),              // 310: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),           // 311: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),            // 312: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),           // 313: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),      // 314: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),   // 315: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),       // 316: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),           // 317: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),           // 318: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),        // 319: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),           // 320: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),         // 321: redoubt.admin.v1.ArchivePointResponse
-	(*ConnectVCenterResponse)(nil),       // 322: redoubt.admin.v1.ConnectVCenterResponse
-	(*DisconnectVCenterResponse)(nil),    // 323: redoubt.admin.v1.DisconnectVCenterResponse
-	(*GetVCenterResponse)(nil),           // 324: redoubt.admin.v1.GetVCenterResponse
-	(*ForgetVCenterMatchResponse)(nil),   // 325: redoubt.admin.v1.ForgetVCenterMatchResponse
-	(*ListVCenterMachinesResponse)(nil),  // 326: redoubt.admin.v1.ListVCenterMachinesResponse
-	(*DropSpoolResponse)(nil),            // 327: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),           // 328: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),           // 329: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),               // 330: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),            // 331: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),      // 332: redoubt.admin.v1.PlannedFailoverResponse
-	(*PreviewCallResponse)(nil),          // 333: redoubt.admin.v1.PreviewCallResponse
-	(*DiagnoseResponse)(nil),             // 334: redoubt.admin.v1.DiagnoseResponse
-	(*DismissChecklistItemResponse)(nil), // 335: redoubt.admin.v1.DismissChecklistItemResponse
-	(*ListJobsResponse)(nil),             // 336: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),               // 337: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),            // 338: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),         // 339: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),           // 340: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),         // 341: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),           // 342: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),          // 343: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),       // 344: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),         // 345: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),          // 346: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),             // 347: redoubt.admin.v1.RunCheckResponse
-	(*BisectResponse)(nil),               // 348: redoubt.admin.v1.BisectResponse
-	(*ListChecksResponse)(nil),           // 349: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),             // 350: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),           // 351: redoubt.admin.v1.RemoveDiskResponse
-	(*ShareDiskResponse)(nil),            // 352: redoubt.admin.v1.ShareDiskResponse
-	(*UnshareDiskResponse)(nil),          // 353: redoubt.admin.v1.UnshareDiskResponse
-	(*CheckSharingResponse)(nil),         // 354: redoubt.admin.v1.CheckSharingResponse
-	(*SetMachineResponse)(nil),           // 355: redoubt.admin.v1.SetMachineResponse
-	(*ProbeMachineResponse)(nil),         // 356: redoubt.admin.v1.ProbeMachineResponse
-	(*ListMachinesResponse)(nil),         // 357: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),       // 358: redoubt.admin.v1.ProtectMachineResponse
-	(*ListHostDisksResponse)(nil),        // 359: redoubt.admin.v1.ListHostDisksResponse
-	(*CreateGroupResponse)(nil),          // 360: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),          // 361: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),          // 362: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),            // 363: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),          // 364: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),           // 365: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),          // 366: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),            // 367: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                 // 368: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),      // 369: redoubt.admin.v1.RotateAuthorityResponse
-	(*GetKeysResponse)(nil),              // 370: redoubt.admin.v1.GetKeysResponse
-	(*InitKeysResponse)(nil),             // 371: redoubt.admin.v1.InitKeysResponse
-	(*VerifyRecoveryKeyResponse)(nil),    // 372: redoubt.admin.v1.VerifyRecoveryKeyResponse
-	(*RotateKeysResponse)(nil),           // 373: redoubt.admin.v1.RotateKeysResponse
-	(*InviteToConsoleResponse)(nil),      // 374: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),     // 375: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*GetSiteSettingsResponse)(nil),      // 376: redoubt.admin.v1.GetSiteSettingsResponse
-	(*CheckSettingResponse)(nil),         // 377: redoubt.admin.v1.CheckSettingResponse
-	(*PutPolicyResponse)(nil),            // 378: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),        // 379: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),            // 380: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),         // 381: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),         // 382: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),        // 383: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),         // 384: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),            // 385: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),              // 386: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),         // 387: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),            // 388: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),              // 389: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),           // 390: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),            // 391: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),           // 392: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),      // 393: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),        // 394: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),        // 395: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),       // 396: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),          // 397: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),        // 398: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),     // 399: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*EditPoliciesRequest)(nil),          // 263: redoubt.admin.v1.EditPoliciesRequest
+	(*PutPlanRequest)(nil),               // 264: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),          // 265: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),             // 266: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),               // 267: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),            // 268: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),             // 269: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),            // 270: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),       // 271: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),         // 272: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),         // 273: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),        // 274: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),           // 275: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),         // 276: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),      // 277: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),        // 278: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),            // 279: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),          // 280: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),       // 281: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),       // 282: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),         // 283: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),            // 284: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),             // 285: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),     // 286: redoubt.admin.v1.ListFileVersionsResponse
+	(*RestoreFilesResponse)(nil),         // 287: redoubt.admin.v1.RestoreFilesResponse
+	(*ListEventsResponse)(nil),           // 288: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),         // 289: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),         // 290: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),        // 291: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),   // 292: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),         // 293: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),         // 294: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),        // 295: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),          // 296: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil),  // 297: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),        // 298: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),       // 299: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),              // 300: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),        // 301: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),        // 302: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),      // 303: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                 // 304: redoubt.admin.v1.LockSettings
+	(*GetSafeguardsResponse)(nil),        // 305: redoubt.admin.v1.GetSafeguardsResponse
+	(*SetSafeguardsResponse)(nil),        // 306: redoubt.admin.v1.SetSafeguardsResponse
+	(*ListRequestsResponse)(nil),         // 307: redoubt.admin.v1.ListRequestsResponse
+	(*ApproveRequestResponse)(nil),       // 308: redoubt.admin.v1.ApproveRequestResponse
+	(*CancelRequestResponse)(nil),        // 309: redoubt.admin.v1.CancelRequestResponse
+	(*ResynchroniseResponse)(nil),        // 310: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),              // 311: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),           // 312: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),            // 313: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),           // 314: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),      // 315: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),   // 316: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),       // 317: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),           // 318: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),           // 319: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),        // 320: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),           // 321: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),         // 322: redoubt.admin.v1.ArchivePointResponse
+	(*ConnectVCenterResponse)(nil),       // 323: redoubt.admin.v1.ConnectVCenterResponse
+	(*DisconnectVCenterResponse)(nil),    // 324: redoubt.admin.v1.DisconnectVCenterResponse
+	(*GetVCenterResponse)(nil),           // 325: redoubt.admin.v1.GetVCenterResponse
+	(*ForgetVCenterMatchResponse)(nil),   // 326: redoubt.admin.v1.ForgetVCenterMatchResponse
+	(*ListVCenterMachinesResponse)(nil),  // 327: redoubt.admin.v1.ListVCenterMachinesResponse
+	(*DropSpoolResponse)(nil),            // 328: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),           // 329: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),           // 330: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),               // 331: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),            // 332: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),      // 333: redoubt.admin.v1.PlannedFailoverResponse
+	(*PreviewCallResponse)(nil),          // 334: redoubt.admin.v1.PreviewCallResponse
+	(*DiagnoseResponse)(nil),             // 335: redoubt.admin.v1.DiagnoseResponse
+	(*DismissChecklistItemResponse)(nil), // 336: redoubt.admin.v1.DismissChecklistItemResponse
+	(*ListJobsResponse)(nil),             // 337: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),               // 338: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),            // 339: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),         // 340: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),           // 341: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),         // 342: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),           // 343: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),          // 344: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),       // 345: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),         // 346: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),          // 347: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),             // 348: redoubt.admin.v1.RunCheckResponse
+	(*BisectResponse)(nil),               // 349: redoubt.admin.v1.BisectResponse
+	(*ListChecksResponse)(nil),           // 350: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),             // 351: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),           // 352: redoubt.admin.v1.RemoveDiskResponse
+	(*ShareDiskResponse)(nil),            // 353: redoubt.admin.v1.ShareDiskResponse
+	(*UnshareDiskResponse)(nil),          // 354: redoubt.admin.v1.UnshareDiskResponse
+	(*CheckSharingResponse)(nil),         // 355: redoubt.admin.v1.CheckSharingResponse
+	(*SetMachineResponse)(nil),           // 356: redoubt.admin.v1.SetMachineResponse
+	(*ProbeMachineResponse)(nil),         // 357: redoubt.admin.v1.ProbeMachineResponse
+	(*ListMachinesResponse)(nil),         // 358: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),       // 359: redoubt.admin.v1.ProtectMachineResponse
+	(*ListHostDisksResponse)(nil),        // 360: redoubt.admin.v1.ListHostDisksResponse
+	(*CreateGroupResponse)(nil),          // 361: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),          // 362: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),          // 363: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),            // 364: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),          // 365: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 366: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),          // 367: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),            // 368: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                 // 369: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),      // 370: redoubt.admin.v1.RotateAuthorityResponse
+	(*GetKeysResponse)(nil),              // 371: redoubt.admin.v1.GetKeysResponse
+	(*InitKeysResponse)(nil),             // 372: redoubt.admin.v1.InitKeysResponse
+	(*VerifyRecoveryKeyResponse)(nil),    // 373: redoubt.admin.v1.VerifyRecoveryKeyResponse
+	(*RotateKeysResponse)(nil),           // 374: redoubt.admin.v1.RotateKeysResponse
+	(*InviteToConsoleResponse)(nil),      // 375: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),     // 376: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*GetSiteSettingsResponse)(nil),      // 377: redoubt.admin.v1.GetSiteSettingsResponse
+	(*CheckSettingResponse)(nil),         // 378: redoubt.admin.v1.CheckSettingResponse
+	(*PutPolicyResponse)(nil),            // 379: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),        // 380: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),            // 381: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),         // 382: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),         // 383: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),        // 384: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),         // 385: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),            // 386: redoubt.admin.v1.LabelHostResponse
+	(*EditPoliciesResponse)(nil),         // 387: redoubt.admin.v1.EditPoliciesResponse
+	(*PutPlanResponse)(nil),              // 388: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),         // 389: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),            // 390: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),              // 391: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),           // 392: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),            // 393: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),           // 394: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),      // 395: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),        // 396: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),        // 397: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),       // 398: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),          // 399: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),        // 400: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),     // 401: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	117, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -11542,186 +11545,188 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	260, // 339: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
 	261, // 340: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
 	262, // 341: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	263, // 342: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	264, // 343: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	265, // 344: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	266, // 345: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	267, // 346: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	268, // 347: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	269, // 348: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	270, // 349: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	271, // 350: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	272, // 351: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	273, // 352: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	274, // 353: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	275, // 354: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	276, // 355: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 356: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	37,  // 357: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 358: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	277, // 359: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	278, // 360: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	279, // 361: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	280, // 362: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
-	281, // 363: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
-	282, // 364: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	283, // 365: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	67,  // 366: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	284, // 367: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	285, // 368: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	286, // 369: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
-	42,  // 370: redoubt.admin.v1.AdminService.KeepLiveFiles:output_type -> redoubt.admin.v1.KeepLiveFilesResponse
-	287, // 371: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	288, // 372: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	289, // 373: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	290, // 374: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	291, // 375: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	63,  // 376: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	110, // 377: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	292, // 378: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	293, // 379: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	294, // 380: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	295, // 381: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	296, // 382: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	297, // 383: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	40,  // 384: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	298, // 385: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	299, // 386: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	300, // 387: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	46,  // 388: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	49,  // 389: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	51,  // 390: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	301, // 391: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	302, // 392: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	303, // 393: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	303, // 394: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	53,  // 395: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	55,  // 396: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	57,  // 397: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	61,  // 398: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	59,  // 399: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
-	304, // 400: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
-	305, // 401: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
-	306, // 402: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
-	307, // 403: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
-	308, // 404: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
-	72,  // 405: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	74,  // 406: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	76,  // 407: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	78,  // 408: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	80,  // 409: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	82,  // 410: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
-	85,  // 411: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	87,  // 412: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	23,  // 413: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	67,  // 414: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	309, // 415: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	310, // 416: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	311, // 417: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	312, // 418: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	313, // 419: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	314, // 420: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	315, // 421: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	316, // 422: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	317, // 423: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	318, // 424: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	319, // 425: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	320, // 426: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	321, // 427: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	322, // 428: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
-	323, // 429: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
-	324, // 430: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
-	325, // 431: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
-	326, // 432: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
-	327, // 433: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	328, // 434: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	329, // 435: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	330, // 436: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	331, // 437: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	95,  // 438: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	90,  // 439: redoubt.admin.v1.AdminService.StartVMFailback:output_type -> redoubt.admin.v1.StartVMFailbackResponse
-	94,  // 440: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
-	332, // 441: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	97,  // 442: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	333, // 443: redoubt.admin.v1.AdminService.PreviewCall:output_type -> redoubt.admin.v1.PreviewCallResponse
-	334, // 444: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	335, // 445: redoubt.admin.v1.AdminService.DismissChecklistItem:output_type -> redoubt.admin.v1.DismissChecklistItemResponse
-	100, // 446: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	336, // 447: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	337, // 448: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	338, // 449: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	339, // 450: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	340, // 451: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	341, // 452: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	342, // 453: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	343, // 454: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	344, // 455: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	345, // 456: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	346, // 457: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	347, // 458: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	348, // 459: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
-	349, // 460: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	350, // 461: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	351, // 462: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	352, // 463: redoubt.admin.v1.AdminService.ShareDisk:output_type -> redoubt.admin.v1.ShareDiskResponse
-	353, // 464: redoubt.admin.v1.AdminService.UnshareDisk:output_type -> redoubt.admin.v1.UnshareDiskResponse
-	354, // 465: redoubt.admin.v1.AdminService.CheckSharing:output_type -> redoubt.admin.v1.CheckSharingResponse
-	355, // 466: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	356, // 467: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
-	357, // 468: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	358, // 469: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	358, // 470: redoubt.admin.v1.AdminService.ReleaseMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	359, // 471: redoubt.admin.v1.AdminService.ListHostDisks:output_type -> redoubt.admin.v1.ListHostDisksResponse
-	360, // 472: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	361, // 473: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	362, // 474: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	363, // 475: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	364, // 476: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	365, // 477: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	366, // 478: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	367, // 479: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	368, // 480: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	368, // 481: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	368, // 482: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	368, // 483: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	368, // 484: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	369, // 485: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	370, // 486: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
-	371, // 487: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
-	372, // 488: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
-	373, // 489: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
-	374, // 490: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	375, // 491: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	102, // 492: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	104, // 493: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	106, // 494: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	108, // 495: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	376, // 496: redoubt.admin.v1.AdminService.GetSiteSettings:output_type -> redoubt.admin.v1.GetSiteSettingsResponse
-	377, // 497: redoubt.admin.v1.AdminService.CheckSetting:output_type -> redoubt.admin.v1.CheckSettingResponse
-	378, // 498: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	379, // 499: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	380, // 500: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	381, // 501: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	382, // 502: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	383, // 503: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	384, // 504: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	385, // 505: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	386, // 506: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	387, // 507: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	388, // 508: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	389, // 509: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	390, // 510: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	391, // 511: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	392, // 512: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	393, // 513: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	394, // 514: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	395, // 515: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	396, // 516: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	397, // 517: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	398, // 518: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	399, // 519: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	356, // [356:520] is the sub-list for method output_type
-	192, // [192:356] is the sub-list for method input_type
+	263, // 342: redoubt.admin.v1.AdminService.EditPolicies:input_type -> redoubt.admin.v1.EditPoliciesRequest
+	264, // 343: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	265, // 344: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	266, // 345: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	267, // 346: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	268, // 347: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	269, // 348: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	270, // 349: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	271, // 350: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	272, // 351: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	273, // 352: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	274, // 353: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	275, // 354: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	276, // 355: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	277, // 356: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 357: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	37,  // 358: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 359: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	278, // 360: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	279, // 361: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	280, // 362: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	281, // 363: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	282, // 364: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	283, // 365: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	284, // 366: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	67,  // 367: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	285, // 368: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	286, // 369: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	287, // 370: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
+	42,  // 371: redoubt.admin.v1.AdminService.KeepLiveFiles:output_type -> redoubt.admin.v1.KeepLiveFilesResponse
+	288, // 372: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	289, // 373: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	290, // 374: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	291, // 375: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	292, // 376: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	63,  // 377: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	110, // 378: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	293, // 379: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	294, // 380: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	295, // 381: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	296, // 382: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	297, // 383: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	298, // 384: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	40,  // 385: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	299, // 386: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	300, // 387: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	301, // 388: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	46,  // 389: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	49,  // 390: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	51,  // 391: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	302, // 392: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	303, // 393: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	304, // 394: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	304, // 395: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	53,  // 396: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	55,  // 397: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	57,  // 398: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	61,  // 399: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	59,  // 400: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
+	305, // 401: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
+	306, // 402: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
+	307, // 403: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
+	308, // 404: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
+	309, // 405: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
+	72,  // 406: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	74,  // 407: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	76,  // 408: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	78,  // 409: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	80,  // 410: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	82,  // 411: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
+	85,  // 412: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	87,  // 413: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	23,  // 414: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	67,  // 415: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	310, // 416: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	311, // 417: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	312, // 418: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	313, // 419: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	314, // 420: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	315, // 421: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	316, // 422: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	317, // 423: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	318, // 424: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	319, // 425: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	320, // 426: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	321, // 427: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	322, // 428: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	323, // 429: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
+	324, // 430: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
+	325, // 431: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
+	326, // 432: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
+	327, // 433: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
+	328, // 434: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	329, // 435: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	330, // 436: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	331, // 437: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	332, // 438: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	95,  // 439: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	90,  // 440: redoubt.admin.v1.AdminService.StartVMFailback:output_type -> redoubt.admin.v1.StartVMFailbackResponse
+	94,  // 441: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
+	333, // 442: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	97,  // 443: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	334, // 444: redoubt.admin.v1.AdminService.PreviewCall:output_type -> redoubt.admin.v1.PreviewCallResponse
+	335, // 445: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	336, // 446: redoubt.admin.v1.AdminService.DismissChecklistItem:output_type -> redoubt.admin.v1.DismissChecklistItemResponse
+	100, // 447: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	337, // 448: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	338, // 449: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	339, // 450: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	340, // 451: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	341, // 452: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	342, // 453: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	343, // 454: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	344, // 455: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	345, // 456: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	346, // 457: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	347, // 458: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	348, // 459: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	349, // 460: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
+	350, // 461: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	351, // 462: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	352, // 463: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	353, // 464: redoubt.admin.v1.AdminService.ShareDisk:output_type -> redoubt.admin.v1.ShareDiskResponse
+	354, // 465: redoubt.admin.v1.AdminService.UnshareDisk:output_type -> redoubt.admin.v1.UnshareDiskResponse
+	355, // 466: redoubt.admin.v1.AdminService.CheckSharing:output_type -> redoubt.admin.v1.CheckSharingResponse
+	356, // 467: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	357, // 468: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
+	358, // 469: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	359, // 470: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	359, // 471: redoubt.admin.v1.AdminService.ReleaseMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	360, // 472: redoubt.admin.v1.AdminService.ListHostDisks:output_type -> redoubt.admin.v1.ListHostDisksResponse
+	361, // 473: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	362, // 474: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	363, // 475: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	364, // 476: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	365, // 477: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	366, // 478: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	367, // 479: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	368, // 480: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	369, // 481: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	369, // 482: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	369, // 483: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	369, // 484: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	369, // 485: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	370, // 486: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	371, // 487: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
+	372, // 488: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
+	373, // 489: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
+	374, // 490: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
+	375, // 491: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	376, // 492: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	102, // 493: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	104, // 494: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	106, // 495: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	108, // 496: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	377, // 497: redoubt.admin.v1.AdminService.GetSiteSettings:output_type -> redoubt.admin.v1.GetSiteSettingsResponse
+	378, // 498: redoubt.admin.v1.AdminService.CheckSetting:output_type -> redoubt.admin.v1.CheckSettingResponse
+	379, // 499: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	380, // 500: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	381, // 501: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	382, // 502: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	383, // 503: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	384, // 504: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	385, // 505: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	386, // 506: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	387, // 507: redoubt.admin.v1.AdminService.EditPolicies:output_type -> redoubt.admin.v1.EditPoliciesResponse
+	388, // 508: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	389, // 509: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	390, // 510: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	391, // 511: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	392, // 512: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	393, // 513: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	394, // 514: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	395, // 515: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	396, // 516: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	397, // 517: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	398, // 518: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	399, // 519: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	400, // 520: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	401, // 521: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	357, // [357:522] is the sub-list for method output_type
+	192, // [192:357] is the sub-list for method input_type
 	192, // [192:192] is the sub-list for extension type_name
 	192, // [192:192] is the sub-list for extension extendee
 	0,   // [0:192] is the sub-list for field type_name

@@ -34,6 +34,7 @@ type PolicyChange struct {
 	To            string                 `protobuf:"bytes,5,opt,name=to,proto3" json:"to,omitempty"`                             // empty: the default
 	Shortens      bool                   `protobuf:"varint,6,opt,name=shortens,proto3" json:"shortens,omitempty"`                // recovery points go sooner
 	NoEffect      string                 `protobuf:"bytes,7,opt,name=no_effect,json=noEffect,proto3" json:"no_effect,omitempty"` // why this group stays as it is; else empty
+	Weakens       bool                   `protobuf:"varint,8,opt,name=weakens,proto3" json:"weakens,omitempty"`                  // the group is protected less well, so the change waits for the site's safeguards
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -115,6 +116,13 @@ func (x *PolicyChange) GetNoEffect() string {
 		return x.NoEffect
 	}
 	return ""
+}
+
+func (x *PolicyChange) GetWeakens() bool {
+	if x != nil {
+		return x.Weakens
+	}
+	return false
 }
 
 // PolicySetting is one key of one group: what policies want, and what is.
@@ -227,8 +235,10 @@ type SitePolicy struct {
 	Priority      int32                  `protobuf:"varint,4,opt,name=priority,proto3" json:"priority,omitempty"`
 	HostLabels    map[string]string      `protobuf:"bytes,5,rep,name=host_labels,json=hostLabels,proto3" json:"host_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	GroupLabels   map[string]string      `protobuf:"bytes,6,rep,name=group_labels,json=groupLabels,proto3" json:"group_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Groups        uint32                 `protobuf:"varint,7,opt,name=groups,proto3" json:"groups,omitempty"`   // that it matches
-	Applied       uint32                 `protobuf:"varint,8,opt,name=applied,proto3" json:"applied,omitempty"` // of those, with all that they take from it in force
+	Groups        uint32                 `protobuf:"varint,7,opt,name=groups,proto3" json:"groups,omitempty"`         // that it matches
+	Applied       uint32                 `protobuf:"varint,8,opt,name=applied,proto3" json:"applied,omitempty"`       // of those, with all that they take from it in force
+	Matched       []string               `protobuf:"bytes,9,rep,name=matched,proto3" json:"matched,omitempty"`        // the names of the groups that it matches
+	Overridden    []string               `protobuf:"bytes,10,rep,name=overridden,proto3" json:"overridden,omitempty"` // those of them that take all its keys from other policies; they do not count as applied
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -317,6 +327,20 @@ func (x *SitePolicy) GetApplied() uint32 {
 		return x.Applied
 	}
 	return 0
+}
+
+func (x *SitePolicy) GetMatched() []string {
+	if x != nil {
+		return x.Matched
+	}
+	return nil
+}
+
+func (x *SitePolicy) GetOverridden() []string {
+	if x != nil {
+		return x.Overridden
+	}
+	return nil
 }
 
 // PolicyVersion is a text that was put, or a deletion.
@@ -1445,7 +1469,7 @@ var File_admin_v1_policy_proto protoreflect.FileDescriptor
 
 const file_admin_v1_policy_proto_rawDesc = "" +
 	"\n" +
-	"\x15admin/v1/policy.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/requests.proto\x1a\x13admin/v1/plan.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa7\x01\n" +
+	"\x15admin/v1/policy.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/requests.proto\x1a\x13admin/v1/plan.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc1\x01\n" +
 	"\fPolicyChange\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x10\n" +
@@ -1453,7 +1477,8 @@ const file_admin_v1_policy_proto_rawDesc = "" +
 	"\x04from\x18\x04 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x05 \x01(\tR\x02to\x12\x1a\n" +
 	"\bshortens\x18\x06 \x01(\bR\bshortens\x12\x1b\n" +
-	"\tno_effect\x18\a \x01(\tR\bnoEffect\"\xc0\x01\n" +
+	"\tno_effect\x18\a \x01(\tR\bnoEffect\x12\x18\n" +
+	"\aweakens\x18\b \x01(\bR\aweakens\"\xc0\x01\n" +
 	"\rPolicySetting\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x10\n" +
@@ -1462,7 +1487,7 @@ const file_admin_v1_policy_proto_rawDesc = "" +
 	"\x06wanted\x18\x05 \x01(\tR\x06wanted\x12\x19\n" +
 	"\bin_force\x18\x06 \x01(\tR\ainForce\x12\x14\n" +
 	"\x05state\x18\a \x01(\tR\x05state\x12\x12\n" +
-	"\x04note\x18\b \x01(\tR\x04note\"\xca\x03\n" +
+	"\x04note\x18\b \x01(\tR\x04note\"\x84\x04\n" +
 	"\n" +
 	"SitePolicy\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
@@ -1473,7 +1498,12 @@ const file_admin_v1_policy_proto_rawDesc = "" +
 	"hostLabels\x12P\n" +
 	"\fgroup_labels\x18\x06 \x03(\v2-.redoubt.admin.v1.SitePolicy.GroupLabelsEntryR\vgroupLabels\x12\x16\n" +
 	"\x06groups\x18\a \x01(\rR\x06groups\x12\x18\n" +
-	"\aapplied\x18\b \x01(\rR\aapplied\x1a=\n" +
+	"\aapplied\x18\b \x01(\rR\aapplied\x12\x18\n" +
+	"\amatched\x18\t \x03(\tR\amatched\x12\x1e\n" +
+	"\n" +
+	"overridden\x18\n" +
+	" \x03(\tR\n" +
+	"overridden\x1a=\n" +
 	"\x0fHostLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a>\n" +

@@ -125,7 +125,7 @@ type CheckSettingRequest struct {
 	Channel       *PutAlertChannelRequest `protobuf:"bytes,1,opt,name=channel,proto3" json:"channel,omitempty"`
 	Archive       *SetArchiveRequest      `protobuf:"bytes,2,opt,name=archive,proto3" json:"archive,omitempty"`   // the bucket is not contacted
 	Mappings      []*MapMachinesRequest   `protobuf:"bytes,3,rep,name=mappings,proto3" json:"mappings,omitempty"` // the last one is checked, as if the others had been made
-	Policies      []*PolicyEdit           `protobuf:"bytes,4,rep,name=policies,proto3" json:"policies,omitempty"` // likewise
+	Policies      []*PolicyEdit           `protobuf:"bytes,4,rep,name=policies,proto3" json:"policies,omitempty"` // they are checked together, as by EditPolicies without shorten
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -295,11 +295,123 @@ func (x *CheckSettingResponse) GetSecretsDiffer() bool {
 	return false
 }
 
+type EditPoliciesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Edits         []*PolicyEdit          `protobuf:"bytes,1,rep,name=edits,proto3" json:"edits,omitempty"`      // at most one for each policy or host; their shorten and dry_run are ignored
+	Shorten       bool                   `protobuf:"varint,2,opt,name=shorten,proto3" json:"shorten,omitempty"` // also if recovery points go sooner
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EditPoliciesRequest) Reset() {
+	*x = EditPoliciesRequest{}
+	mi := &file_admin_v1_sitesettings_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EditPoliciesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EditPoliciesRequest) ProtoMessage() {}
+
+func (x *EditPoliciesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_sitesettings_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EditPoliciesRequest.ProtoReflect.Descriptor instead.
+func (*EditPoliciesRequest) Descriptor() ([]byte, []int) {
+	return file_admin_v1_sitesettings_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *EditPoliciesRequest) GetEdits() []*PolicyEdit {
+	if x != nil {
+		return x.Edits
+	}
+	return nil
+}
+
+func (x *EditPoliciesRequest) GetShorten() bool {
+	if x != nil {
+		return x.Shorten
+	}
+	return false
+}
+
+type EditPoliciesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Changes       []*PolicyChange        `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Held          *HeldRequest           `protobuf:"bytes,30,opt,name=held,proto3" json:"held,omitempty"` // set if weaker protection waits
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EditPoliciesResponse) Reset() {
+	*x = EditPoliciesResponse{}
+	mi := &file_admin_v1_sitesettings_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EditPoliciesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EditPoliciesResponse) ProtoMessage() {}
+
+func (x *EditPoliciesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_sitesettings_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EditPoliciesResponse.ProtoReflect.Descriptor instead.
+func (*EditPoliciesResponse) Descriptor() ([]byte, []int) {
+	return file_admin_v1_sitesettings_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *EditPoliciesResponse) GetChanges() []*PolicyChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *EditPoliciesResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *EditPoliciesResponse) GetHeld() *HeldRequest {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
 var File_admin_v1_sitesettings_proto protoreflect.FileDescriptor
 
 const file_admin_v1_sitesettings_proto_rawDesc = "" +
 	"\n" +
-	"\x1badmin/v1/sitesettings.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/alert.proto\x1a\x16admin/v1/archive.proto\x1a\x15admin/v1/policy.proto\x1a\x15admin/v1/runner.proto\"\x18\n" +
+	"\x1badmin/v1/sitesettings.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/alert.proto\x1a\x16admin/v1/archive.proto\x1a\x15admin/v1/policy.proto\x1a\x17admin/v1/requests.proto\x1a\x15admin/v1/runner.proto\"\x18\n" +
 	"\x16GetSiteSettingsRequest\"\x9c\x01\n" +
 	"\x17GetSiteSettingsResponse\x12\x1a\n" +
 	"\bsettings\x18\x01 \x01(\fR\bsettings\x12D\n" +
@@ -317,7 +429,14 @@ const file_admin_v1_sitesettings_proto_rawDesc = "" +
 	"\x06delete\x18\x02 \x01(\v2%.redoubt.admin.v1.DeletePolicyRequestR\x06delete\x128\n" +
 	"\x05label\x18\x03 \x01(\v2\".redoubt.admin.v1.LabelHostRequestR\x05label\"=\n" +
 	"\x14CheckSettingResponse\x12%\n" +
-	"\x0esecrets_differ\x18\x01 \x01(\bR\rsecretsDifferB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
+	"\x0esecrets_differ\x18\x01 \x01(\bR\rsecretsDiffer\"c\n" +
+	"\x13EditPoliciesRequest\x122\n" +
+	"\x05edits\x18\x01 \x03(\v2\x1c.redoubt.admin.v1.PolicyEditR\x05edits\x12\x18\n" +
+	"\ashorten\x18\x02 \x01(\bR\ashorten\"\x9f\x01\n" +
+	"\x14EditPoliciesResponse\x128\n" +
+	"\achanges\x18\x01 \x03(\v2\x1e.redoubt.admin.v1.PolicyChangeR\achanges\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\x121\n" +
+	"\x04held\x18\x1e \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\x04heldB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_admin_v1_sitesettings_proto_rawDescOnce sync.Once
@@ -331,34 +450,41 @@ func file_admin_v1_sitesettings_proto_rawDescGZIP() []byte {
 	return file_admin_v1_sitesettings_proto_rawDescData
 }
 
-var file_admin_v1_sitesettings_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_admin_v1_sitesettings_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_admin_v1_sitesettings_proto_goTypes = []any{
 	(*GetSiteSettingsRequest)(nil),  // 0: redoubt.admin.v1.GetSiteSettingsRequest
 	(*GetSiteSettingsResponse)(nil), // 1: redoubt.admin.v1.GetSiteSettingsResponse
 	(*CheckSettingRequest)(nil),     // 2: redoubt.admin.v1.CheckSettingRequest
 	(*PolicyEdit)(nil),              // 3: redoubt.admin.v1.PolicyEdit
 	(*CheckSettingResponse)(nil),    // 4: redoubt.admin.v1.CheckSettingResponse
-	(*PutAlertChannelRequest)(nil),  // 5: redoubt.admin.v1.PutAlertChannelRequest
-	(*SetArchiveRequest)(nil),       // 6: redoubt.admin.v1.SetArchiveRequest
-	(*MapMachinesRequest)(nil),      // 7: redoubt.admin.v1.MapMachinesRequest
-	(*PutPolicyRequest)(nil),        // 8: redoubt.admin.v1.PutPolicyRequest
-	(*DeletePolicyRequest)(nil),     // 9: redoubt.admin.v1.DeletePolicyRequest
-	(*LabelHostRequest)(nil),        // 10: redoubt.admin.v1.LabelHostRequest
+	(*EditPoliciesRequest)(nil),     // 5: redoubt.admin.v1.EditPoliciesRequest
+	(*EditPoliciesResponse)(nil),    // 6: redoubt.admin.v1.EditPoliciesResponse
+	(*PutAlertChannelRequest)(nil),  // 7: redoubt.admin.v1.PutAlertChannelRequest
+	(*SetArchiveRequest)(nil),       // 8: redoubt.admin.v1.SetArchiveRequest
+	(*MapMachinesRequest)(nil),      // 9: redoubt.admin.v1.MapMachinesRequest
+	(*PutPolicyRequest)(nil),        // 10: redoubt.admin.v1.PutPolicyRequest
+	(*DeletePolicyRequest)(nil),     // 11: redoubt.admin.v1.DeletePolicyRequest
+	(*LabelHostRequest)(nil),        // 12: redoubt.admin.v1.LabelHostRequest
+	(*PolicyChange)(nil),            // 13: redoubt.admin.v1.PolicyChange
+	(*HeldRequest)(nil),             // 14: redoubt.admin.v1.HeldRequest
 }
 var file_admin_v1_sitesettings_proto_depIdxs = []int32{
-	5,  // 0: redoubt.admin.v1.GetSiteSettingsResponse.channels:type_name -> redoubt.admin.v1.PutAlertChannelRequest
-	5,  // 1: redoubt.admin.v1.CheckSettingRequest.channel:type_name -> redoubt.admin.v1.PutAlertChannelRequest
-	6,  // 2: redoubt.admin.v1.CheckSettingRequest.archive:type_name -> redoubt.admin.v1.SetArchiveRequest
-	7,  // 3: redoubt.admin.v1.CheckSettingRequest.mappings:type_name -> redoubt.admin.v1.MapMachinesRequest
+	7,  // 0: redoubt.admin.v1.GetSiteSettingsResponse.channels:type_name -> redoubt.admin.v1.PutAlertChannelRequest
+	7,  // 1: redoubt.admin.v1.CheckSettingRequest.channel:type_name -> redoubt.admin.v1.PutAlertChannelRequest
+	8,  // 2: redoubt.admin.v1.CheckSettingRequest.archive:type_name -> redoubt.admin.v1.SetArchiveRequest
+	9,  // 3: redoubt.admin.v1.CheckSettingRequest.mappings:type_name -> redoubt.admin.v1.MapMachinesRequest
 	3,  // 4: redoubt.admin.v1.CheckSettingRequest.policies:type_name -> redoubt.admin.v1.PolicyEdit
-	8,  // 5: redoubt.admin.v1.PolicyEdit.put:type_name -> redoubt.admin.v1.PutPolicyRequest
-	9,  // 6: redoubt.admin.v1.PolicyEdit.delete:type_name -> redoubt.admin.v1.DeletePolicyRequest
-	10, // 7: redoubt.admin.v1.PolicyEdit.label:type_name -> redoubt.admin.v1.LabelHostRequest
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	10, // 5: redoubt.admin.v1.PolicyEdit.put:type_name -> redoubt.admin.v1.PutPolicyRequest
+	11, // 6: redoubt.admin.v1.PolicyEdit.delete:type_name -> redoubt.admin.v1.DeletePolicyRequest
+	12, // 7: redoubt.admin.v1.PolicyEdit.label:type_name -> redoubt.admin.v1.LabelHostRequest
+	3,  // 8: redoubt.admin.v1.EditPoliciesRequest.edits:type_name -> redoubt.admin.v1.PolicyEdit
+	13, // 9: redoubt.admin.v1.EditPoliciesResponse.changes:type_name -> redoubt.admin.v1.PolicyChange
+	14, // 10: redoubt.admin.v1.EditPoliciesResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_sitesettings_proto_init() }
@@ -369,6 +495,7 @@ func file_admin_v1_sitesettings_proto_init() {
 	file_admin_v1_alert_proto_init()
 	file_admin_v1_archive_proto_init()
 	file_admin_v1_policy_proto_init()
+	file_admin_v1_requests_proto_init()
 	file_admin_v1_runner_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -376,7 +503,7 @@ func file_admin_v1_sitesettings_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_sitesettings_proto_rawDesc), len(file_admin_v1_sitesettings_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/redoubt-dr/redoubt"
@@ -129,11 +128,7 @@ func (a *app) beforeCall(ctx context.Context, request proto.Message) error {
 
 // previewCall asks the daemon for the consequences of a call.
 func (a *app) previewCall(ctx context.Context, request proto.Message) (*adminv1.PreviewCallResponse, error) {
-	text, err := protojson.Marshal(request)
-	if err != nil {
-		return nil, err
-	}
-	return query(ctx, a, a.timeout, (*admin.Client).PreviewCall, &adminv1.PreviewCallRequest{Method: calls.MethodOf(request), Request: string(text)})
+	return query(ctx, a, a.timeout, (*admin.Client).PreviewCall, admin.PreviewOf(request))
 }
 
 // notices returns texts that a command shows in its question, although no call has them as consequences.
@@ -181,7 +176,7 @@ func printConsequences(w io.Writer, list []*adminv1.Consequence) {
 			fmt.Fprintf(w, "  hint: %s\n", oneLine(c.Hint))
 		}
 		if c.UndoWithin != nil {
-			undo = "The deletion waits for " + timeline.FormatSpan(c.UndoWithin.AsDuration()) + "; until then you can undo this.\n"
+			undo = "The change waits for " + timeline.FormatSpan(c.UndoWithin.AsDuration()) + "; until then you can undo this.\n"
 		}
 	}
 	fmt.Fprint(w, undo)

@@ -181,10 +181,10 @@ func policyDeleteCommand(a *app) *cobra.Command {
 func policyAcceptCommand(a *app) *cobra.Command {
 	var dryRun bool
 	c := &cobra.Command{
-		Use: "accept GROUP...", Short: "accept a policy with shorter retention that matches a group's new labels", Args: argsOrMore("GROUP"),
-		Long: `A group's labels decide which site policy applies to it. If new labels match a policy with a shorter
-retention, that retention takes effect only after this command. Recovery points that it does not keep are then
-deleted permanently. This step keeps a host from deleting recovery points by changing labels.`,
+		Use: "accept GROUP...", Short: "accept the weaker protection that policies ask for a group", Args: argsOrMore("GROUP"),
+		Long: `If new labels or policies ask for a shorter retention, less archiving, fewer checks or later alerts, the
+site holds that back until this command has waited for the site's delay and approvers. Recovery points
+that the new retention does not keep are then deleted permanently.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).AcceptPolicy, &adminv1.AcceptPolicyRequest{Groups: args, DryRun: dryRun}, func(w io.Writer, r *adminv1.AcceptPolicyResponse) { printPolicyChanges(w, r.Changes, dryRun) })
 		}),

@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/policy"
+	"github.com/redoubt-dr/redoubt/policy/store"
 )
 
 func policyListCommand(a *app) *cobra.Command {
@@ -17,14 +18,25 @@ func policyListCommand(a *app) *cobra.Command {
 		Use: "list", Short: "list the policies, and how many groups comply with each", Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).ListPolicies, &adminv1.ListPoliciesRequest{}, func(w io.Writer, r *adminv1.ListPoliciesResponse) {
-				t := newTable(w, "POLICY", "VERSION", "PRIORITY", "HOSTS", "GROUPS", "APPLIED")
+				t := newTable(w, "POLICY", "VERSION", "PRIORITY", "HOSTS", "GROUPS", "APPLIED", "MATCHES")
 				for _, p := range r.Policies {
-					t.row(p.Name, number(p.Version), fmt.Sprint(p.Priority), labelsOr(p.HostLabels, "all"), labelsOr(p.GroupLabels, "all"), fmt.Sprintf("%d/%d", p.Applied, p.Groups))
+					t.row(p.Name, number(p.Version), fmt.Sprint(p.Priority), labelsOr(p.HostLabels, "all"), labelsOr(p.GroupLabels, "all"), fmt.Sprintf("%d/%d", p.Applied, p.Groups), matchedGroups(p))
 				}
 				t.flush()
 			})
 		}),
 	}
+}
+
+// matchedGroups names the groups that a policy matches, and those in which other policies override it.
+func matchedGroups(p *adminv1.SitePolicy) string {
+	switch {
+	case len(p.Matched) == 0:
+		return "no group"
+	case len(p.Overridden) > 0:
+		return store.NameGroups(p.Matched) + "; overridden in " + store.NameGroups(p.Overridden)
+	}
+	return store.NameGroups(p.Matched)
 }
 
 func policyStatusCommand(a *app) *cobra.Command {
@@ -74,7 +86,7 @@ func printExplanation(w io.Writer, r *adminv1.ExplainPolicyResponse) {
 		t.flush()
 	}
 	if r.Local {
-		fmt.Fprintln(w, "\nthis host knows only some of the settings; to see redundancy, retention and checks, run the command on a node of the secondary site")
+		fmt.Fprintln(w, "\nthis host knows only some of the settings; to see redundancy, retention, checks and what is held back, run the command on a node of the secondary site")
 	}
 }
 
@@ -120,6 +132,8 @@ func changeNote(c *adminv1.PolicyChange) string {
 	switch {
 	case c.Shortens:
 		return "shortens retention"
+	case c.Weakens:
+		return "weakens protection"
 	case c.NoEffect != "":
 		return "no effect: " + c.NoEffect
 	}

@@ -59,6 +59,13 @@ func (p *hostPolicies) Refresh(ctx context.Context) {
 	_ = p.Fetch(ctx) // disks are protected while the site is away, too
 }
 
+// Weakenings implements service.HostPolicies.
+func (p *hostPolicies) Weakenings(ctx context.Context, q policy.Relabelling) []string {
+	ctx, cancel := context.WithTimeout(ctx, policyPatience)
+	defer cancel()
+	return p.Preview(ctx, q)
+}
+
 // Explain implements service.HostPolicies.
 func (p *hostPolicies) Explain(group string) policy.Explanation {
 	set, _ := p.Set()
@@ -68,7 +75,7 @@ func (p *hostPolicies) Explain(group string) policy.Explanation {
 // RPOTarget implements service.HostPolicies.
 func (p *hostPolicies) RPOTarget(group string) time.Duration {
 	set, _ := p.Set()
-	return set.RPO(p.node.groups.Labels(group))
+	return set.Protection(group, p.node.groups.Labels(group)).RPO()
 }
 
 // onContact returns a dialer that tells the Follower of each connection to the site.

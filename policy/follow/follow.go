@@ -69,6 +69,18 @@ func (f *Follower) Fetch(ctx context.Context) error {
 	return err
 }
 
+// Preview asks the site how other labels would weaken a group's protection. It does not ask a site
+// that is away, and ignores errors: the site holds such a change back in any case.
+func (f *Follower) Preview(ctx context.Context, q policy.Relabelling) (clauses []string) {
+	f.mu.Lock()
+	worthAsking := f.fetched == nil && f.edition.Used
+	f.mu.Unlock()
+	if worthAsking {
+		_ = f.o.Call(ctx, policy.MethodPreview, q, &clauses)
+	}
+	return clauses
+}
+
 // fetch is Fetch; unless sure is set, a node that lags may say that nothing has changed.
 func (f *Follower) fetch(ctx context.Context, sure bool) (a policy.Answer, _ error) {
 	select {

@@ -47,7 +47,7 @@ func (s *schedule) round(ctx context.Context) error {
 		if d, err = s.read(); err != nil { // a round may take hours
 			return err
 		}
-		for _, c := range d.decide(&g).Checks() {
+		for _, c := range d.protection(&g).Checks() {
 			rests := s.o.Now().Before(s.rest[groupCheck{g.UUID, c}].until)
 			if !rests && checkable(&g) && !s.checkedWithin(&g, c.Script, c.Every) && ctx.Err() == nil {
 				s.run(ctx, &g, c)

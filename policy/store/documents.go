@@ -18,6 +18,8 @@ var (
 	labelTable     = document.Plain[policy.Labels]("labels")       // by host
 	reportTable    = document.Plain[report]("policy-report")       // by host
 	allotmentTable = document.Plain[allotment]("policy-retention") // by the group's UUID
+
+	rememberedTable = document.Versioned[remembered]("policy-protection") // by the group's UUID
 )
 
 // format is the version of a document's body. It is written as 1, and no other is read.
@@ -39,6 +41,9 @@ type documents struct {
 	labels     document.Cache[policy.Labels]
 	reports    document.Cache[report]
 	allotments document.Cache[allotment]
+	remembered document.Cache[remembered]
+
+	policies []policy.Policy // the records that are not deleted, by name
 }
 
 // read returns the documents as this node has them.
@@ -49,9 +54,11 @@ func (s *Store) read() (*documents, error) {
 	for s.docs.revision != c.DocumentRevision() { // again if one changed meanwhile
 		d := *s.docs
 		d.revision = c.DocumentRevision()
-		if err := errors.Join(recordTable.Load(c, &d.records), labelTable.Load(c, &d.labels), reportTable.Load(c, &d.reports), allotmentTable.Load(c, &d.allotments)); err != nil {
+		if err := errors.Join(recordTable.Load(c, &d.records), labelTable.Load(c, &d.labels), reportTable.Load(c, &d.reports), allotmentTable.Load(c, &d.allotments),
+			rememberedTable.Load(c, &d.remembered)); err != nil {
 			return nil, err
 		}
+		d.listPolicies()
 		s.docs = &d
 	}
 	return s.docs, nil
@@ -76,18 +83,21 @@ func (s *Store) amend(ctx context.Context, decide func(*documents) ([]catalog.Do
 	})
 }
 
-// policies returns those that are not deleted, by name.
-func (d *documents) policies() (out []policy.Policy) {
+// listPolicies brings the field policies up to date with the records.
+func (d *documents) listPolicies() {
+	d.policies = nil
 	for _, name := range slices.Sorted(maps.Keys(d.records)) {
 		if p := d.records[name].Value.Policy; p != nil {
-			out = append(out, *p)
+			d.policies = append(d.policies, *p)
 		}
 	}
-	return out
 }
 
+// unused reports whether the site has never had a policy, and holds no retention back.
+func (d *documents) unused() bool { return len(d.records)+len(d.allotments) == 0 }
+
 func (d *documents) set(host string) policy.Set {
-	return policy.Set{Host: d.labels[host].Value, Policies: d.policies()}
+	return policy.Set{Host: d.labels[host].Value, Policies: d.policies}
 }
 
 // reported returns what the group's own host has said of it; that of other hosts does not count.

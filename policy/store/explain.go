@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/redoubt-dr/redoubt"
@@ -32,7 +33,7 @@ func (s *Store) Survey(ctx context.Context) (policies []policy.Policy, groups []
 	for _, g := range s.o.Cluster.Catalog().Groups() {
 		groups = append(groups, s.explain(d, &g))
 	}
-	return d.policies(), groups, nil
+	return d.policies, groups, nil
 }
 
 func (s *Store) group(name string) (*catalog.Group, error) {
@@ -72,6 +73,13 @@ func (s *Store) explain(d *documents, g *catalog.Group) policy.Explanation {
 	}
 	if p := e.By[policy.KeyChecks]; p != nil && g.State != catalog.StateUnprotected {
 		e.Settings = append(e.Settings, s.checks(g, p))
+	}
+	for _, c := range s.heldBack(d, g) {
+		if c.Key != policy.KeyRetention {
+			e.Settings = slices.DeleteFunc(e.Settings, func(x policy.Setting) bool { return x.Key == c.Key })
+			e.Settings = append(e.Settings, policy.Setting{Key: c.Key, Policy: e.By[c.Key], Wanted: c.To, InForce: c.From, State: policy.Held,
+				Note: "it is not applied, because it would protect the group less well; to allow that, run: redoubt policy accept " + c.Group})
+		}
 	}
 	return e
 }

@@ -13,7 +13,7 @@ func (s *Store) Export() (texts [][]byte, labels map[string]policy.Labels, _ err
 	if err != nil {
 		return nil, nil, err
 	}
-	all := d.policies()
+	all := slices.Clone(d.policies)
 	slices.SortStableFunc(all, func(p, q policy.Policy) int { return cmp.Compare(q.Priority, p.Priority) })
 	for _, p := range all {
 		texts = append(texts, d.records[p.Name].Value.Last().Text)

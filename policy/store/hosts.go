@@ -46,6 +46,7 @@ func (r *reported) UnmarshalJSON(b []byte) error {
 // Serve answers hosts, each about itself. A master target may be a host too.
 func (s *Store) Serve(hosts *rpc.Server) {
 	rpc.HandleJSON(hosts, policy.MethodFetch, forHosts(s.fetch))
+	rpc.HandleJSON(hosts, policy.MethodPreview, forHosts(s.preview))
 	rpc.HandleJSON(hosts, policy.MethodReport, forHosts(func(ctx context.Context, host string, r policy.Report) (any, error) {
 		return nil, s.report(ctx, host, r)
 	}))
@@ -112,6 +113,7 @@ func (s *Store) report(ctx context.Context, host string, r policy.Report) error 
 			}
 			if len(d.records) > 0 && !was.Gone && !maps.Equal(was.Labels, is.Labels) { // the old ones have their say first
 				docs = append(docs, allotmentTable.Replace(d.allotments, g.UUID, new(s.retention(d, &g).next())))
+				docs = append(docs, d.remember(&g)...)
 			}
 		}
 		return append(docs, reportTable.Replace(d.reports, host, &next)), nil
@@ -156,14 +158,23 @@ func (s *Store) admit(host string, r policy.Report) error {
 	return nil
 }
 
+const opLabel = "label host"
+
 // Label sets and removes labels of a host, and returns those that it has then.
-func (s *Store) Label(ctx context.Context, host string, set policy.Labels, remove []string, o Order) (labels policy.Labels, changes []Change, err error) {
-	const op = "label host"
-	if err := redoubt.ValidName("host", host); err != nil {
-		return nil, nil, err
-	}
-	changes, err = s.change(ctx, op, host, o, func(d *documents) ([]catalog.Document, error) {
-		labels = policy.Labels{}
+func (s *Store) Label(ctx context.Context, host string, set policy.Labels, remove []string, o Order) (policy.Labels, []Change, error) {
+	labels, edit := LabelEdit(host, set, remove)
+	changes, err := s.Edit(ctx, opLabel, host, o, edit)
+	return labels, changes, err
+}
+
+// LabelEdit returns the edit that Label makes. It fills labels with the result.
+func LabelEdit(host string, set policy.Labels, remove []string) (labels policy.Labels, _ Edit) {
+	labels = policy.Labels{}
+	return labels, func(d *documents, _ Version) ([]catalog.Document, error) {
+		if err := redoubt.ValidName("host", host); err != nil {
+			return nil, err
+		}
+		clear(labels)
 		maps.Copy(labels, d.labels[host].Value)
 		maps.DeleteFunc(labels, func(name, _ string) bool { return slices.Contains(remove, name) })
 		maps.Copy(labels, set)
@@ -171,11 +182,22 @@ func (s *Store) Label(ctx context.Context, host string, set policy.Labels, remov
 			return nil, nil
 		}
 		if err := config.CheckLabels("labels", labels); err != nil {
-			return nil, &redoubt.Error{Op: op, Object: host, Err: err}
+			return nil, &redoubt.Error{Op: opLabel, Object: host, Err: err}
 		}
 		return labelTable.Stage(&d.labels, host, labels), nil
-	})
-	return labels, changes, err
+	}
+}
+
+// preview tells a host how other labels would weaken the protection of one of its groups.
+func (s *Store) preview(_ context.Context, host string, q policy.Relabelling) (texts []string, _ error) {
+	before, err := s.read()
+	g, exists := s.o.Cluster.Catalog().Group(redoubt.GroupID(q.Group))
+	if err != nil || !exists || g.Source != host {
+		return nil, err
+	}
+	after := *before
+	reportTable.Stage(&after.reports, host, report{Groups: reported{q.Group: {Labels: q.Labels}}})
+	return DescribeWeakenings(s.effects(before, &after, &g)), nil
 }
 
 // Heard reports whether a host has ever told this site of its groups.

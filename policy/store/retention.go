@@ -1,9 +1,9 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -56,8 +56,8 @@ type retention struct {
 }
 
 func (s *Store) retention(d *documents, g *catalog.Group) retention {
-	r := retention{d: d, g: g, allotted: d.allotments[g.UUID].Value, inForce: s.o.Cluster.Catalog().Retention(g.ID), by: d.decide(g).By[policy.KeyRetention]}
 	said, ok := d.reported(g)
+	r := retention{d: d, g: g, allotted: d.allotments[g.UUID].Value, inForce: s.o.Cluster.Catalog().Retention(g.ID), by: d.set(g.Source).Strongest(policy.KeyRetention, said.Labels)}
 	r.labelled, r.young = ok && !said.Gone, s.o.Now().Sub(time.Unix(0, g.CreatedAt)).Abs() < youth
 	r.has, r.wants = r.inForce.Policy, timeline.DefaultPolicy()
 	if s.o.Retention != nil {
@@ -103,35 +103,54 @@ func (r retention) held() bool {
 
 // grant gives the group what is wanted, on an operator's word.
 func (r retention) grant() (Change, catalog.Document) {
-	c := Change{Group: string(r.g.ID), Host: r.g.Source, Key: policy.KeyRetention, From: r.has.String(), To: r.wants.String()}
+	c := newChange(r.g, policy.KeyRetention, r.has.String(), r.wants.String())
 	if r.inForce.Set {
-		c.From, c.Void = r.inForce.Policy.String(), chosenRetention
-	} else {
-		c.Shortens = policy.Shortens(r.has, r.wants)
+		c.From, c.Void, c.Weakens = r.inForce.Policy.String(), chosenRetention, false
 	}
 	return c, allotmentTable.Replace(r.d.allotments, r.g.UUID, &allotment{Retention: &r.wants, Labelled: r.next().Labelled})
 }
 
-// Accept gives groups the shorter retention that was held back. Others stay as they are.
-func (s *Store) Accept(ctx context.Context, groups []string, dryRun bool) (changes []Change, err error) {
-	err = s.amend(ctx, func(d *documents) (docs []catalog.Document, _ error) {
-		changes = nil
-		for _, name := range slices.Compact(slices.Sorted(slices.Values(groups))) {
-			g, err := s.group(name)
-			if err != nil {
-				return nil, err
-			}
-			if r := s.retention(d, g); r.held() {
-				c, doc := r.grant()
-				changes, docs = append(changes, c), append(docs, doc)
-			}
+// allotment returns the retention that the group has once the site has caught up with the policies.
+func (r retention) allotment() *timeline.Policy { return cmp.Or(r.next().Retention, &r.has) }
+
+// lengthened returns the allotment that keeps what either retention keeps.
+func (r retention) lengthened(from, to timeline.Policy) catalog.Document {
+	return allotmentTable.Replace(r.d.allotments, r.g.UUID, &allotment{Retention: new(policy.Lengthen(from, to)), Labelled: true})
+}
+
+// Lengthen makes a group also keep what the retention to keeps. Unless an operator has chosen the
+// group's retention, the group still follows the policies afterwards.
+func (s *Store) Lengthen(ctx context.Context, id redoubt.GroupID, to timeline.Policy) error {
+	has := s.o.Cluster.Catalog().Retention(id)
+	both := policy.Lengthen(has.Policy, to)
+	if both.Equal(has.Policy) {
+		return nil
+	}
+	if has.Set {
+		_, err := s.o.Cluster.Propose(ctx, catalog.SetPolicy{Group: id, Policy: both})
+		return err
+	}
+	err := s.amend(ctx, func(d *documents) ([]catalog.Document, error) {
+		g, err := s.group(string(id))
+		if err != nil {
+			return nil, err
 		}
-		if dryRun {
-			return nil, nil
-		}
-		return docs, nil
+		r := s.retention(d, g)
+		return []catalog.Document{r.lengthened(r.has, both)}, nil
 	})
-	return changes, err
+	if err != nil {
+		return err
+	}
+	return s.enforce(ctx, id)
+}
+
+// DelayedDefault returns what a node's default retention gives a group at a site that delays
+// deletions: it shortens nothing, unless the group has not had its first retention pass.
+func DelayedDefault(inForce catalog.Retention, configured timeline.Policy) timeline.Policy {
+	if inForce.Clock == 0 {
+		return configured
+	}
+	return policy.Lengthen(inForce.Policy, configured)
 }
 
 // settle brings the retention of this node's groups as near to what is wanted as it may.
@@ -158,20 +177,25 @@ func (s *Store) settle(ctx context.Context) error {
 	return nil
 }
 
-// unsettled returns the allotments of this node's groups that change, and the deletion of
-// those whose group is gone.
+// unsettled returns the allotments and memories of this node's groups that change, and the deletion
+// of those whose group is gone.
 func (s *Store) unsettled(d *documents) (docs []catalog.Document) {
-	if len(d.records) == 0 {
+	if d.unused() {
 		return nil
 	}
 	for _, g := range s.owned(d) {
 		if r := s.retention(d, &g); !r.next().equal(r.allotted) {
 			docs = append(docs, allotmentTable.Replace(d.allotments, g.UUID, new(r.next())))
 		}
+		docs = append(docs, d.remember(&g)...)
 	}
-	gone := maps.Clone(d.allotments)
+	gone, forgotten := maps.Clone(d.allotments), maps.Clone(d.remembered)
 	for _, g := range s.o.Cluster.Catalog().Groups() {
 		delete(gone, g.UUID)
+		delete(forgotten, g.UUID)
+	}
+	for uuid := range forgotten {
+		docs = append(docs, rememberedTable.Replace(d.remembered, uuid, nil))
 	}
 	for uuid := range gone {
 		docs = append(docs, allotmentTable.Replace(d.allotments, uuid, nil))

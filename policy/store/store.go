@@ -31,8 +31,8 @@ type Cluster interface {
 type Options struct {
 	Cluster   Cluster
 	Retention *timeline.Policy // target.retention of this node; nil: timeline.DefaultPolicy
-	// Delays reports whether the site delays deletions. If so, a change of policies or labels holds a
-	// shorter retention back until it is accepted.
+	// Delays reports whether the site delays deletions. If so, a change of policies or labels holds
+	// weaker protection back until it is accepted.
 	Delays func(*catalog.Catalog) bool
 	// Check carries a recovery check out on this node. A bad verdict is no error.
 	Check  func(ctx context.Context, group redoubt.GroupID, c policy.Check) error
@@ -77,7 +77,7 @@ func (s *Store) repeat(ctx context.Context, what string, round func(context.Cont
 // owned returns the groups whose stream this node receives; none at a site that has
 // never had a policy.
 func (s *Store) owned(d *documents) (out []catalog.Group) {
-	if len(d.records) == 0 {
+	if d.unused() {
 		return nil
 	}
 	for _, g := range s.o.Cluster.Catalog().Groups() {

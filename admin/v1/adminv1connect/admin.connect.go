@@ -437,6 +437,9 @@ const (
 	AdminServiceAcceptPolicyProcedure = "/redoubt.admin.v1.AdminService/AcceptPolicy"
 	// AdminServiceLabelHostProcedure is the fully-qualified name of the AdminService's LabelHost RPC.
 	AdminServiceLabelHostProcedure = "/redoubt.admin.v1.AdminService/LabelHost"
+	// AdminServiceEditPoliciesProcedure is the fully-qualified name of the AdminService's EditPolicies
+	// RPC.
+	AdminServiceEditPoliciesProcedure = "/redoubt.admin.v1.AdminService/EditPolicies"
 	// AdminServicePutPlanProcedure is the fully-qualified name of the AdminService's PutPlan RPC.
 	AdminServicePutPlanProcedure = "/redoubt.admin.v1.AdminService/PutPlan"
 	// AdminServiceValidatePlanProcedure is the fully-qualified name of the AdminService's ValidatePlan
@@ -792,10 +795,12 @@ type AdminServiceClient interface {
 	DeletePolicy(context.Context, *v1.DeletePolicyRequest) (*v1.DeletePolicyResponse, error)
 	// ExplainPolicy says which policies hold for a group, and why.
 	ExplainPolicy(context.Context, *v1.ExplainPolicyRequest) (*v1.ExplainPolicyResponse, error)
-	// AcceptPolicy lets a shorter retention that is held come into force.
+	// AcceptPolicy lets the weaker settings that are held come into force.
 	AcceptPolicy(context.Context, *v1.AcceptPolicyRequest) (*v1.AcceptPolicyResponse, error)
 	// LabelHost changes the labels of a host.
 	LabelHost(context.Context, *v1.LabelHostRequest) (*v1.LabelHostResponse, error)
+	// EditPolicies changes several policies and labels at once, and judges only their joint effect.
+	EditPolicies(context.Context, *v1.EditPoliciesRequest) (*v1.EditPoliciesResponse, error)
 	// PutPlan stores a plan.
 	PutPlan(context.Context, *v1.PutPlanRequest) (*v1.PutPlanResponse, error)
 	// ValidatePlan says everything that is wrong with a plan.
@@ -1788,6 +1793,12 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("LabelHost")),
 			connect.WithClientOptions(opts...),
 		),
+		editPolicies: connect.NewClient[v1.EditPoliciesRequest, v1.EditPoliciesResponse](
+			httpClient,
+			baseURL+AdminServiceEditPoliciesProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("EditPolicies")),
+			connect.WithClientOptions(opts...),
+		),
 		putPlan: connect.NewClient[v1.PutPlanRequest, v1.PutPlanResponse](
 			httpClient,
 			baseURL+AdminServicePutPlanProcedure,
@@ -2033,6 +2044,7 @@ type adminServiceClient struct {
 	explainPolicy        *connect.Client[v1.ExplainPolicyRequest, v1.ExplainPolicyResponse]
 	acceptPolicy         *connect.Client[v1.AcceptPolicyRequest, v1.AcceptPolicyResponse]
 	labelHost            *connect.Client[v1.LabelHostRequest, v1.LabelHostResponse]
+	editPolicies         *connect.Client[v1.EditPoliciesRequest, v1.EditPoliciesResponse]
 	putPlan              *connect.Client[v1.PutPlanRequest, v1.PutPlanResponse]
 	validatePlan         *connect.Client[v1.ValidatePlanRequest, v1.ValidatePlanResponse]
 	listPlans            *connect.Client[v1.ListPlansRequest, v1.ListPlansResponse]
@@ -3367,6 +3379,15 @@ func (c *adminServiceClient) LabelHost(ctx context.Context, req *v1.LabelHostReq
 	return nil, err
 }
 
+// EditPolicies calls redoubt.admin.v1.AdminService.EditPolicies.
+func (c *adminServiceClient) EditPolicies(ctx context.Context, req *v1.EditPoliciesRequest) (*v1.EditPoliciesResponse, error) {
+	response, err := c.editPolicies.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // PutPlan calls redoubt.admin.v1.AdminService.PutPlan.
 func (c *adminServiceClient) PutPlan(ctx context.Context, req *v1.PutPlanRequest) (*v1.PutPlanResponse, error) {
 	response, err := c.putPlan.CallUnary(ctx, connect.NewRequest(req))
@@ -3810,10 +3831,12 @@ type AdminServiceHandler interface {
 	DeletePolicy(context.Context, *v1.DeletePolicyRequest) (*v1.DeletePolicyResponse, error)
 	// ExplainPolicy says which policies hold for a group, and why.
 	ExplainPolicy(context.Context, *v1.ExplainPolicyRequest) (*v1.ExplainPolicyResponse, error)
-	// AcceptPolicy lets a shorter retention that is held come into force.
+	// AcceptPolicy lets the weaker settings that are held come into force.
 	AcceptPolicy(context.Context, *v1.AcceptPolicyRequest) (*v1.AcceptPolicyResponse, error)
 	// LabelHost changes the labels of a host.
 	LabelHost(context.Context, *v1.LabelHostRequest) (*v1.LabelHostResponse, error)
+	// EditPolicies changes several policies and labels at once, and judges only their joint effect.
+	EditPolicies(context.Context, *v1.EditPoliciesRequest) (*v1.EditPoliciesResponse, error)
 	// PutPlan stores a plan.
 	PutPlan(context.Context, *v1.PutPlanRequest) (*v1.PutPlanResponse, error)
 	// ValidatePlan says everything that is wrong with a plan.
@@ -4802,6 +4825,12 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(adminServiceMethods.ByName("LabelHost")),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServiceEditPoliciesHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceEditPoliciesProcedure,
+		svc.EditPolicies,
+		connect.WithSchema(adminServiceMethods.ByName("EditPolicies")),
+		connect.WithHandlerOptions(opts...),
+	)
 	adminServicePutPlanHandler := connect.NewUnaryHandlerSimple(
 		AdminServicePutPlanProcedure,
 		svc.PutPlan,
@@ -5194,6 +5223,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceAcceptPolicyHandler.ServeHTTP(w, r)
 		case AdminServiceLabelHostProcedure:
 			adminServiceLabelHostHandler.ServeHTTP(w, r)
+		case AdminServiceEditPoliciesProcedure:
+			adminServiceEditPoliciesHandler.ServeHTTP(w, r)
 		case AdminServicePutPlanProcedure:
 			adminServicePutPlanHandler.ServeHTTP(w, r)
 		case AdminServiceValidatePlanProcedure:
@@ -5829,6 +5860,10 @@ func (UnimplementedAdminServiceHandler) AcceptPolicy(context.Context, *v1.Accept
 
 func (UnimplementedAdminServiceHandler) LabelHost(context.Context, *v1.LabelHostRequest) (*v1.LabelHostResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.LabelHost is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) EditPolicies(context.Context, *v1.EditPoliciesRequest) (*v1.EditPoliciesResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.EditPolicies is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) PutPlan(context.Context, *v1.PutPlanRequest) (*v1.PutPlanResponse, error) {

@@ -79,8 +79,8 @@ type planner struct {
 	site  *Site
 	steps []Step
 
-	policyEdits  []*adminv1.PolicyEdit // of the steps so far
-	mappingEdits []*adminv1.MapMachinesRequest
+	batch        *policyBatch
+	mappingEdits []*adminv1.MapMachinesRequest // of the steps so far
 }
 
 // Steps compares the settings with a site's, and returns the steps in the order in which to apply
@@ -91,8 +91,7 @@ func (s *Settings) Steps(ctx context.Context, site *Site, o Options) []Step {
 	p.channels(ctx)
 	p.timing()
 	p.lockSettings()
-	p.labels(ctx)
-	p.policies(ctx)
+	p.labelsAndPolicies(ctx)
 	p.plans(ctx)
 	p.links()
 	p.mappings(ctx)

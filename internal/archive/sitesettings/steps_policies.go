@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
@@ -19,15 +19,56 @@ import (
 
 // This file has the steps for the labels of hosts, policies and plans.
 
-// checkPolicyEdit refuses a step that would shorten a group's retention, after the steps before it.
-func (p *planner) checkPolicyEdit(ctx context.Context, s *Step, e *adminv1.PolicyEdit) {
-	if p.Shorten || s.Err != nil {
+// A policyBatch makes the changes of labels and policies in one call, so that the site judges only
+// their result, and no group passes through the states in between.
+type policyBatch struct {
+	client   *admin.Client
+	request  adminv1.EditPoliciesRequest
+	lastStep int // the index of the last step that has an edit
+
+	sent     bool
+	response *adminv1.EditPoliciesResponse
+	err      error
+}
+
+// send makes the call when the first of its steps is applied.
+func (b *policyBatch) send(ctx context.Context) (any, error) {
+	if !b.sent {
+		b.sent = true
+		b.response, b.err = b.client.EditPolicies(ctx, &b.request)
+	}
+	return b.response, b.err
+}
+
+// addToBatch adds the edit of the newest step, if that changes something.
+func (p *planner) addToBatch(s *Step, e *adminv1.PolicyEdit) {
+	b := p.batch
+	s.Apply = func(ctx context.Context) (any, error) {
+		_, err := b.send(ctx)
+		return nil, err
+	}
+	if s.Action != None && s.Err == nil {
+		b.request.Edits, b.lastStep = append(b.request.Edits, e), len(p.steps)-1
+	}
+}
+
+// labelsAndPolicies adds their steps. The last one that changes something reports the effects of all.
+func (p *planner) labelsAndPolicies(ctx context.Context) {
+	b := &policyBatch{client: p.site.client}
+	p.batch, b.request.Shorten = b, p.Shorten
+	p.labels(ctx)
+	p.policies()
+	if len(b.request.Edits) == 0 {
 		return
 	}
-	if edits := append(slices.Clip(p.policyEdits), e); p.check(ctx, s, &adminv1.CheckSettingRequest{Policies: edits}) {
-		p.policyEdits = edits
-	} else if errors.Is(s.Err, redoubt.ErrState) {
-		s.Err = &redoubt.Error{Op: "apply the setting", Err: s.Err, Hint: "to accept that recovery points are deleted sooner, add --shorten"}
+	last := &p.steps[b.lastStep]
+	last.Apply, last.Call = b.send, &b.request
+	if p.Shorten {
+		return
+	}
+	p.check(ctx, last, &adminv1.CheckSettingRequest{Policies: b.request.Edits})
+	if errors.Is(last.Err, redoubt.ErrState) {
+		last.Err = &redoubt.Error{Op: "apply the setting", Err: last.Err, Hint: "to accept that recovery points are deleted sooner, add --shorten"}
 	}
 }
 
@@ -57,22 +98,21 @@ func (p *planner) labels(ctx context.Context) {
 			stored[h.Name], stored[cmp.Or(h.Alias, h.Name)] = cmp.Or(stored[h.Name], h.Name), h.Name
 		}
 	}
+	listed := map[string]string{}
 	add := func(host, name string, want policy.Labels) *Step {
 		has := p.site.Labels[name]
 		after, remove := p.edited(has, want)
-		q := &adminv1.LabelHostRequest{Name: host, Set: want, Remove: remove, Shorten: p.Shorten}
-		s := p.add(settingLabels+host, want.String(), has, after, call(c.LabelHost, q))
-		s.Call, s.Err = q, cmp.Or(err, config.CheckLabels("labels", after))
-		p.checkPolicyEdit(ctx, s, &adminv1.PolicyEdit{Label: &adminv1.LabelHostRequest{Name: name, Set: want, Remove: remove}})
-		return s
-	}
-	listed := map[string]string{}
-	for _, host := range sortedKeys(p.want.Labels) {
-		name := cmp.Or(stored[host], host)
-		s := add(host, name, p.want.Labels[host])
+		s := p.add(settingLabels+host, want.String(), has, after, nil)
+		s.Err = cmp.Or(err, config.CheckLabels("labels", after))
 		if other, twice := listed[name]; twice {
 			s.Err = refusal(redoubt.ErrInvalid, "list the host once", "%s is another name of the host %s", host, other)
 		}
+		p.addToBatch(s, &adminv1.PolicyEdit{Label: &adminv1.LabelHostRequest{Name: name, Set: want, Remove: remove}})
+		return s
+	}
+	for _, host := range sortedKeys(p.want.Labels) {
+		name := cmp.Or(stored[host], host)
+		s := add(host, name, p.want.Labels[host])
 		if listed[name] = host; err == nil && stored[host] == "" {
 			s.Warnings = append(s.Warnings, "the site has no host of this name yet; the labels apply once it joins")
 		}
@@ -100,30 +140,20 @@ func tooMany(s *Step, count *int, limit int, what string) error {
 	return nil
 }
 
-func (p *planner) policies(ctx context.Context) {
-	c, has := p.site.client, byName(p.site.Policies, namedTree)
-	priority := func(text []byte) int {
-		parsed, _ := policy.Parse(text)
-		return cmp.Or(parsed, &policy.Policy{}).Priority
-	}
+func (p *planner) policies() {
+	has := byName(p.site.Policies, namedTree)
 	count := len(has)
-	// In this order, no group passes through the settings of a weaker policy.
-	for _, text := range slices.SortedStableFunc(slices.Values(p.want.Policies), func(a, b []byte) int { return cmp.Compare(priority(b), priority(a)) }) {
-		name, t := namedTree(text)
-		q := &adminv1.PutPolicyRequest{Text: text, Shorten: p.Shorten}
-		s := p.add(settingPolicy+name, string(text), find(has, name), t, call(c.PutPolicy, q))
-		_, err := policy.Parse(text)
-		s.Call, s.Err = q, cmp.Or(err, tooMany(s, &count, store.MaxPolicies, "policies"))
-		p.checkPolicyEdit(ctx, s, &adminv1.PolicyEdit{Put: q})
+	for _, name := range pruned(p.Options, has, byName(p.want.Policies, namedTree)) {
+		s := p.add(settingPolicy+name, "", has[name], nil, nil)
+		p.addToBatch(s, &adminv1.PolicyEdit{Delete: &adminv1.DeletePolicyRequest{Name: name}})
+		count--
 	}
-	unwanted := pruned(p.Options, has, byName(p.want.Policies, namedTree))
-	for _, text := range slices.Backward(p.site.Policies) {
-		if name, t := namedTree(text); slices.Contains(unwanted, name) {
-			q := &adminv1.DeletePolicyRequest{Name: name, Shorten: p.Shorten}
-			s := p.add(settingPolicy+name, "", t, nil, call(c.DeletePolicy, q))
-			s.Call = q
-			p.checkPolicyEdit(ctx, s, &adminv1.PolicyEdit{Delete: q})
-		}
+	for _, text := range p.want.Policies {
+		name, t := namedTree(text)
+		s := p.add(settingPolicy+name, string(text), find(has, name), t, nil)
+		_, err := policy.Parse(text)
+		s.Err = cmp.Or(err, tooMany(s, &count, store.MaxPolicies, "policies"))
+		p.addToBatch(s, &adminv1.PolicyEdit{Put: &adminv1.PutPolicyRequest{Text: text}})
 	}
 }
 

@@ -80,29 +80,57 @@ func isPassedCheck(response any) bool {
 
 var errPanic = errors.New("internal error in the request handler")
 
+// An auditedPart is a request that gets an event. Without a method, it is the call's own request.
+type auditedPart struct {
+	method  string
+	message proto.Message
+}
+
+// auditedParts splits a change of several policies, so that the log has the history of each.
+func auditedParts(request proto.Message) (parts []auditedPart) {
+	edits, _ := request.(*adminv1.EditPoliciesRequest)
+	for _, e := range edits.GetEdits() {
+		for _, message := range []proto.Message{e.GetPut(), e.GetDelete(), e.GetLabel()} {
+			if message.ProtoReflect().IsValid() {
+				parts = append(parts, auditedPart{calls.MethodOf(message), message})
+			}
+		}
+	}
+	if len(parts) == 0 {
+		return []auditedPart{{message: request}}
+	}
+	return parts
+}
+
 // WrapUnary records a call when it ends.
 func (a auditor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (resp connect.AnyResponse, err error) {
 		if !audited(ctx, req.Spec()) {
 			return next(ctx, req)
 		}
-		method, request := path.Base(req.Spec().Procedure), req.Any()
-		e := action(ctx, method, request)
-		if old, ok := a.s.setting(ctx, request); ok {
-			e.Old = old
+		parts := auditedParts(req.Any().(proto.Message))
+		list := make([]events.Event, len(parts))
+		for i, request := range parts {
+			list[i] = action(ctx, cmp.Or(request.method, path.Base(req.Spec().Procedure)), request.message)
+			if old, ok := a.s.setting(ctx, request.message); ok {
+				list[i].Old = old
+			}
 		}
 		err = errPanic
 		defer func() {
-			if err == nil && (changesNothing(request) || isProgress(resp.Any()) || isPassedCheck(resp.Any())) {
+			if err == nil && (changesNothing(req.Any()) || isProgress(resp.Any()) || isPassedCheck(resp.Any())) {
 				return
 			}
-			if err == nil {
-				e.Text = resultOf(resp.Any())
-				if now, ok := a.s.setting(context.WithoutCancel(ctx), request); ok {
-					e.New = now
+			for i, e := range list {
+				request := parts[i].message
+				if err == nil {
+					e.Text = resultOf(resp.Any())
+					if now, ok := a.s.setting(context.WithoutCancel(ctx), request); ok {
+						e.New = now
+					}
 				}
+				a.record(ctx, e, request, err)
 			}
-			a.record(ctx, e, request, err)
 		}()
 		return next(ctx, req)
 	}

@@ -134,9 +134,7 @@ func (s *Service) PreviewCall(ctx context.Context, r *adminv1.PreviewCallRequest
 		return nil, err
 	}
 	if c != nil {
-		text, _ := protojson.Marshal(request) // The router has replaced a host's alias. What was read can be written.
-		routed := &adminv1.PreviewCallRequest{Method: r.GetMethod(), Request: string(text)}
-		return callOnce(ctx, c, 0, client.PreviewCall, routed)
+		return callOnce(ctx, c, 0, client.PreviewCall, admin.PreviewOf(request)) // The router has replaced a host's alias.
 	}
 	list, err := s.consequencesOf(ctx, r.GetMethod(), request)
 	return &adminv1.PreviewCallResponse{Consequences: list}, err

@@ -152,18 +152,20 @@ func (s *Service) assessUnshare(ctx context.Context, r *adminv1.UnshareDiskReque
 const keyClients = "nbd.clients"
 
 func (s *Service) assessChangeGroup(ctx context.Context, r *adminv1.ChangeGroupRequest) ([]*adminv1.Consequence, error) {
+	list := heldLabels(s.relabelled(ctx, r.GetGroup(), r.GetLabels(), r.GetUnlabel()))
 	if r.GetHost() != "" {
-		return nil, nil
+		return list, nil
 	}
-	return s.revokedClients(ctx, protectedHere(s.router.source, redoubt.GroupID(r.GetGroup())), r.GetSettings()), nil
+	return append(list, s.revokedClients(ctx, protectedHere(s.router.source, redoubt.GroupID(r.GetGroup())), r.GetSettings())...), nil
 }
 
 func (s *Service) assessCreateGroup(ctx context.Context, r *adminv1.CreateGroupRequest) ([]*adminv1.Consequence, error) {
-	if _, sets := r.GetSettings()[keyClients]; !sets || !r.GetOrChange() || r.GetHost() != "" {
-		return nil, nil
+	name := s.groupToCreate(r)
+	list := heldLabels(s.relabelled(ctx, name, r.GetLabels(), nil))
+	if !r.GetOrChange() || r.GetHost() != "" {
+		return list, nil
 	}
-	name := cmp.Or(r.GetGroup(), s.configuration.node.Groups.GroupFor(wantedDisks(r.GetDisks())))
-	return s.revokedClients(ctx, protectedHere(s.router.source, redoubt.GroupID(name)), r.GetSettings()), nil
+	return append(list, s.revokedClients(ctx, protectedHere(s.router.source, redoubt.GroupID(name)), r.GetSettings())...), nil
 }
 
 // revokedClients describes the connected clients that new settings no longer list. g may be nil.

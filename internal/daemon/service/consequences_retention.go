@@ -34,6 +34,7 @@ func init() {
 	addRule("PutPolicy", (*Service).assessPutPolicy)
 	addRule("DeletePolicy", (*Service).assessDeletePolicy)
 	addRule("LabelHost", (*Service).assessLabelHost)
+	addRule("EditPolicies", (*Service).assessEditPolicies)
 	addRule("AcceptPolicy", (*Service).assessAcceptPolicy)
 }
 
@@ -204,7 +205,21 @@ func (s *Service) assessLabelHost(ctx context.Context, r *adminv1.LabelHostReque
 
 func (s *Service) assessAcceptPolicy(ctx context.Context, r *adminv1.AcceptPolicyRequest) ([]*adminv1.Consequence, error) {
 	changes, err := s.router.target.Policies.Accept(ctx, r.GetGroups(), true)
-	return s.policyShortenings(ctx, policyChanges(changes)), err
+	all := policyChanges(changes)
+	return slices.Concat(s.policyShortenings(ctx, all), s.policyWeakenings(all)), err
+}
+
+func (s *Service) assessEditPolicies(ctx context.Context, r *adminv1.EditPoliciesRequest) ([]*adminv1.Consequence, error) {
+	changes, _, err := s.router.target.editPolicies(ctx, r.GetEdits(), store.Order{DryRun: true})
+	return s.policyEdit(ctx, policyChanges(changes), r.GetShorten()), err
+}
+
+// policyWeakenings describes the weaker protection that follows from changes, other than a shorter retention.
+func (s *Service) policyWeakenings(changes []*adminv1.PolicyChange) (list []*adminv1.Consequence) {
+	for _, clause := range store.DescribeWeakenings(slices.DeleteFunc(weakenings(changes), store.Change.Shortens)) {
+		list = append(list, notice("this would "+clause))
+	}
+	return s.undoable(list)
 }
 
 // policyEdit describes a change of policies or labels. The flag shorten is the request's own
@@ -213,7 +228,7 @@ func (s *Service) policyEdit(ctx context.Context, changes []*adminv1.PolicyChang
 	if !shorten && slices.ContainsFunc(changes, (*adminv1.PolicyChange).GetShortens) {
 		return nil
 	}
-	return slices.Concat(forced(s.policyShortenings(ctx, changes)), s.policyLocks(ctx, changes), revokedByPolicy(changes))
+	return slices.Concat(forced(s.policyShortenings(ctx, changes)), s.policyWeakenings(changes), s.policyLocks(ctx, changes), revokedByPolicy(changes))
 }
 
 func (s *Service) policyShortenings(ctx context.Context, changes []*adminv1.PolicyChange) (list []*adminv1.Consequence) {

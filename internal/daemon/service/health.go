@@ -88,7 +88,7 @@ func (s *assessor) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 	}
 	if s.target != nil {
 		site.Founding, site.Revoked = s.target.Node.Founding(), s.target.revokedNodes()
-		others = slices.Concat(others, s.unstoredWithoutGroup(), s.target.missingKeys(), s.maintenance(), s.target.failoverRoom(), s.target.Guests.Health())
+		others = slices.Concat(others, s.unstoredWithoutGroup(), s.target.missingKeys(), s.maintenance(), s.target.failoverRoom(), s.target.Guests.Health(), s.target.unmatchedPolicies())
 		for _, n := range nodes {
 			others = append(others, s.target.nodeFailure(n, nodes)...)
 			if !n.Self && s.target.Node.Exhausted(redoubt.NodeID(n.Id)) { // Its own report may need a new connection.

@@ -1,10 +1,8 @@
 package service
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -15,7 +13,6 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
@@ -109,64 +106,15 @@ func (r *router) namedHost(ctx context.Context, request proto.Message) (*admin.C
 		return nil, checkIsHost(r.peers.self, name)
 	}
 	if r.source != nil && name == r.peers.self {
-		return nil, r.target.keepLabels(request, nil)
+		return nil, nil
 	}
 	m, err := r.target.protectedHost(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	if r.source != nil && m.Name == r.peers.self {
-		return nil, r.target.keepLabels(request, nil)
+		return nil, nil
 	}
 	fields.Set(field, protoreflect.ValueOfString(m.Name)) // The host does not know its alias.
-	c, err := r.peers.connectWithin(ctx, m, hostLimit)
-	if err != nil {
-		return nil, err
-	}
-	limited, cancel := context.WithTimeout(ctx, hostLimit)
-	defer cancel()
-	listed, err := c.ListHostDisks(limited, &adminv1.ListHostDisksRequest{Host: m.Name})
-	if err == nil {
-		err = r.target.keepLabels(request, listed.GetHosts())
-	}
-	if err != nil {
-		c.Close()
-		return nil, err
-	}
-	return c, nil
-}
-
-// keepLabels stops a request from changing the labels of an existing group if the site has approvers.
-// Other labels can end a group's archiving or ransomware detection, which needs a second person.
-func (t *Target) keepLabels(request any, listed []*adminv1.HostDisks) error {
-	create, _ := request.(*adminv1.CreateGroupRequest)
-	change, _ := request.(*adminv1.ChangeGroupRequest)
-	if len(create.GetLabels())+len(change.GetLabels())+len(change.GetUnlabel()) == 0 {
-		return nil
-	}
-	rules, err := requests.GetRules(t.Node.Catalog())
-	switch {
-	case err != nil || len(rules.Approvers) == 0:
-		return err
-	case create != nil:
-		if create.Group = cmp.Or(create.Group, create.Host); hasLabels(listed, create.Group, create.Labels) {
-			create.Labels = nil // The command is being repeated.
-		} else {
-			create.OrChange = false // The host then refuses a group that exists.
-		}
-		return nil
-	}
-	return &redoubt.Error{Op: "change the labels of group", Object: change.Group,
-		Err:  fmt.Errorf("the site has approvers, and other labels could select other policies without their approval: %w", redoubt.ErrDenied),
-		Hint: "run the command on " + change.Host + " as root, without --host; or change the host's labels with redoubt host label"}
-}
-
-func hasLabels(listed []*adminv1.HostDisks, group string, labels map[string]string) bool {
-	missing := maps.Clone(labels)
-	for _, h := range listed {
-		for _, g := range h.GetGroups() {
-			maps.DeleteFunc(missing, func(key, value string) bool { return g.GetName() == group && g.GetLabels()[key] == value })
-		}
-	}
-	return len(missing) == 0
+	return r.peers.connectWithin(ctx, m, hostLimit)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/install/enrol"
+	"github.com/redoubt-dr/redoubt/internal/site/calls"
 	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/policy/store"
 	"github.com/redoubt-dr/redoubt/timeline"
@@ -23,6 +24,8 @@ type HostPolicies interface {
 	// Refresh asks the site for them, and waits for a short time at most.
 	Refresh(ctx context.Context)
 	Explain(group string) policy.Explanation
+	// Weakenings asks the site how other labels would weaken a group's protection. It waits like Refresh.
+	Weakenings(context.Context, policy.Relabelling) []string
 	// RPOTarget returns 0 if no policy sets a target. It does not wait.
 	RPOTarget(group string) time.Duration
 }
@@ -46,21 +49,13 @@ func secondsIfSet(d time.Duration) *float64 {
 	return new(d.Seconds())
 }
 
-// CreateGroup makes a group under the newest policies: some keys count only at its beginning.
-func (s *Service) CreateGroup(ctx context.Context, r *adminv1.CreateGroupRequest) (*adminv1.CreateGroupResponse, error) {
-	if host := s.policies.host; host != nil {
-		host.Refresh(ctx)
-	}
-	return s.configuration.CreateGroup(ctx, r)
-}
-
 // PutPolicy stores a policy.
 func (s *policies) PutPolicy(ctx context.Context, r *adminv1.PutPolicyRequest) (*adminv1.PutPolicyResponse, error) {
-	p, changes, err := s.target.Policies.Put(ctx, r.GetText(), r.GetReplaces(), store.Order{By: caller(ctx), Shorten: r.GetShorten(), RefuseReductions: lacksApproval(ctx)})
+	p, changes, err := s.target.Policies.Put(ctx, r.GetText(), r.GetReplaces(), store.Order{By: caller(ctx), Shorten: r.GetShorten()})
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.PutPolicyResponse{Name: p.Name, Version: p.Version, Changes: policyChanges(changes), Warnings: s.lacks(p)}, nil
+	return &adminv1.PutPolicyResponse{Name: p.Name, Version: p.Version, Changes: policyChanges(changes), Warnings: s.target.lacks(p)}, nil
 }
 
 // PreviewPolicy says what is wrong with a policy, or what it would change.
@@ -72,37 +67,37 @@ func (s *policies) PreviewPolicy(ctx context.Context, r *adminv1.PreviewPolicyRe
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.PreviewPolicyResponse{Name: p.Name, Changes: policyChanges(changes), Warnings: s.lacks(p)}, nil
+	return &adminv1.PreviewPolicyResponse{Name: p.Name, Changes: policyChanges(changes), Warnings: s.target.lacks(p)}, nil
 }
 
 // lacks says what a policy needs and the site does not have.
-func (s *policies) lacks(p *policy.Policy) (out []string) {
+func (t *Target) lacks(p *policy.Policy) (out []string) {
 	k, _ := strconv.Atoi(p.Values["redundancy.data"])
 	m, _ := strconv.Atoi(p.Values["redundancy.parity"])
-	active := slices.DeleteFunc(s.target.Node.Catalog().Nodes(), func(n catalog.NodeInfo) bool { return n.State != catalog.NodeActive })
+	active := slices.DeleteFunc(t.Node.Catalog().Nodes(), func(n catalog.NodeInfo) bool { return n.State != catalog.NodeActive })
 	if len(active) < k+m {
 		effect := "new groups are not replicated"
 		switch len(active) { // see catalog.Creation
 		case 1:
 			effect = "groups are stored without redundancy"
 		case 2:
-			data, parity := s.target.Node.Catalog().Code(k, m)
+			data, parity := t.Node.Catalog().Code(k, m)
 			effect = fmt.Sprintf("groups are stored with redundancy %d+%d", data, parity)
 		}
 		out = append(out, fmt.Sprintf("redundancy %d+%d needs %d nodes, but the site has %d: %s until there are enough nodes", k, m, k+m, len(active), effect))
 	}
 	lock, _ := timeline.ParseSpan(p.Values[policy.KeyRetentionLock]) // empty means no lock
-	if limit := s.target.Node.Catalog().LockSettings().Max; lock > limit {
+	if limit := t.Node.Catalog().LockSettings().Max; lock > limit {
 		out = append(out, fmt.Sprintf("%s is %s, but the site allows at most %s, so this policy locks nothing; shorten it, or raise the maximum with redoubt retention lock-settings",
 			policy.KeyRetentionLock, timeline.FormatSpan(lock), timeline.FormatSpan(limit)))
 	}
-	if a, keep := s.target.Archiver.Archive(), p.Archive().LongestKeep(); a != nil && keep > a.MaxKeep.AsDuration() {
+	if a, keep := t.Archiver.Archive(), p.Archive().LongestKeep(); a != nil && keep > a.MaxKeep.AsDuration() {
 		out = append(out, fmt.Sprintf("the archive keeps points for at most %s, which is less than this policy asks; run redoubt archive setup again with --max-keep %s",
 			timeline.FormatSpan(a.MaxKeep.AsDuration()), timeline.FormatSpan(keep)))
 	}
 	for _, c := range p.Checks {
-		if !s.target.Checker.Has(c.Script) {
-			out = append(out, fmt.Sprintf("node %s cannot run the check %s: every node needs that script in its target.checks.scripts", s.target.Node.ID(), c.Script))
+		if !t.Checker.Has(c.Script) {
+			out = append(out, fmt.Sprintf("node %s cannot run the check %s: every node needs that script in its target.checks.scripts", t.Node.ID(), c.Script))
 		}
 	}
 	return out
@@ -150,7 +145,10 @@ func (s *policies) ListPolicies(ctx context.Context, _ *adminv1.ListPoliciesRequ
 		for _, v := range e.Verdicts {
 			if p := byName[v.Policy.Name]; v.Matches {
 				p.Groups++
-				if !slices.ContainsFunc(open, func(x policy.Setting) bool { return x.Policy != nil && x.Policy.Name == p.Name }) {
+				p.Matched = append(p.Matched, e.Group)
+				if e.Overrides(v.Policy) {
+					p.Overridden = append(p.Overridden, e.Group)
+				} else if !slices.ContainsFunc(open, func(x policy.Setting) bool { return x.Policy != nil && x.Policy.Name == p.Name }) {
 					p.Applied++
 				}
 			}
@@ -161,7 +159,7 @@ func (s *policies) ListPolicies(ctx context.Context, _ *adminv1.ListPoliciesRequ
 
 // DeletePolicy ends a policy.
 func (s *policies) DeletePolicy(ctx context.Context, r *adminv1.DeletePolicyRequest) (*adminv1.DeletePolicyResponse, error) {
-	changes, err := s.target.Policies.Delete(ctx, r.GetName(), store.Order{By: caller(ctx), DryRun: r.GetDryRun(), Shorten: r.GetShorten(), RefuseReductions: lacksApproval(ctx)})
+	changes, err := s.target.Policies.Delete(ctx, r.GetName(), store.Order{By: caller(ctx), DryRun: r.GetDryRun(), Shorten: r.GetShorten()})
 	return &adminv1.DeletePolicyResponse{Changes: policyChanges(changes)}, err
 }
 
@@ -185,7 +183,7 @@ func (s *policies) explain(ctx context.Context, group string) (policy.Explanatio
 	return s.target.Policies.Explain(ctx, group)
 }
 
-// AcceptPolicy lets a shorter retention that was held back come into force.
+// AcceptPolicy lets the weaker settings that were held back come into force.
 func (s *policies) AcceptPolicy(ctx context.Context, r *adminv1.AcceptPolicyRequest) (*adminv1.AcceptPolicyResponse, error) {
 	changes, err := s.target.Policies.Accept(ctx, r.GetGroups(), r.GetDryRun())
 	return &adminv1.AcceptPolicyResponse{Changes: policyChanges(changes)}, err
@@ -201,7 +199,7 @@ func (s *policies) LabelHost(ctx context.Context, r *adminv1.LabelHostRequest) (
 	if i := slices.IndexFunc(hosts, func(h enrol.Host) bool { return h.Role == pki.RoleSource && cmp.Or(h.Alias, h.Name) == name }); i >= 0 {
 		name = hosts[i].Name // its groups know it by the one in its certificate
 	}
-	labels, changes, err := s.target.Policies.Label(ctx, name, r.GetSet(), r.GetRemove(), store.Order{DryRun: r.GetDryRun(), Shorten: r.GetShorten(), RefuseReductions: lacksApproval(ctx)})
+	labels, changes, err := s.target.Policies.Label(ctx, name, r.GetSet(), r.GetRemove(), store.Order{DryRun: r.GetDryRun(), Shorten: r.GetShorten()})
 	out := &adminv1.LabelHostResponse{Labels: labels, Changes: policyChanges(changes)}
 	if !s.target.Policies.Heard(name) {
 		out.Warnings = []string{"no host named " + name + " has requested its policies yet; check the name"}
@@ -209,9 +207,47 @@ func (s *policies) LabelHost(ctx context.Context, r *adminv1.LabelHostRequest) (
 	return out, err
 }
 
+var opEditPolicies = calls.Named("EditPolicies").Op
+
+// EditPolicies changes several policies and labels at once.
+func (s *policies) EditPolicies(ctx context.Context, r *adminv1.EditPoliciesRequest) (*adminv1.EditPoliciesResponse, error) {
+	changes, warnings, err := s.target.editPolicies(ctx, r.GetEdits(), store.Order{By: caller(ctx), Shorten: r.GetShorten()})
+	return &adminv1.EditPoliciesResponse{Changes: policyChanges(changes), Warnings: warnings}, err
+}
+
+func (t *Target) editPolicies(ctx context.Context, list []*adminv1.PolicyEdit, o store.Order) (_ []store.Change, warnings []string, err error) {
+	edits, seen := make([]store.Edit, len(list)), map[string]bool{}
+	for i, e := range list {
+		var object string
+		switch {
+		case e.GetLabel() != nil:
+			object = "host " + e.Label.Name
+			_, edits[i] = store.LabelEdit(e.Label.Name, e.Label.Set, e.Label.Remove)
+		case e.GetDelete() != nil:
+			object, edits[i] = "policy "+e.Delete.Name, store.DeleteEdit(e.Delete.Name)
+		default:
+			var p *policy.Policy
+			p, edits[i], err = store.PutEdit(e.GetPut().GetText(), e.GetPut().GetReplaces())
+			if err != nil {
+				return nil, nil, err
+			}
+			object = "policy " + p.Name
+			for _, text := range t.lacks(p) {
+				warnings = append(warnings, object+": "+text)
+			}
+		}
+		if seen[object] {
+			return nil, nil, &redoubt.Error{Op: opEditPolicies, Err: fmt.Errorf("the request changes %s twice: %w", object, redoubt.ErrInvalid)}
+		}
+		seen[object] = true
+	}
+	changes, err := t.Policies.Edit(ctx, opEditPolicies, "", o, edits...)
+	return changes, warnings, err
+}
+
 func policyChanges(changes []store.Change) (out []*adminv1.PolicyChange) {
 	for _, c := range changes {
-		out = append(out, &adminv1.PolicyChange{Group: c.Group, Host: c.Host, Key: c.Key, From: c.From, To: c.To, Shortens: c.Shortens, NoEffect: c.Void})
+		out = append(out, &adminv1.PolicyChange{Group: c.Group, Host: c.Host, Key: c.Key, From: c.From, To: c.To, Shortens: c.Shortens(), Weakens: c.Weakens, NoEffect: c.Void})
 	}
 	return out
 }

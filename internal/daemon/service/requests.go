@@ -156,7 +156,7 @@ func (s *heldRequests) afterCancel(ctx context.Context, r *requests.Request) str
 	case "UnprotectGroup":
 		return fmt.Sprintf("group %[1]s is still unprotected; to replicate it again, run redoubt group protect %[1]s", g.ID)
 	case "AcceptPolicy":
-		return "the policies and labels are still changed, and the groups keep their longer retention; see redoubt policy status"
+		return "the policies and labels are still changed, and the groups keep their stronger protection; see redoubt policy status"
 	case methodDefaultRetention:
 		return "change target.retention back, or the node makes the same request when it starts again"
 	case "UnpinPoint":

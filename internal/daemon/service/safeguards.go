@@ -31,6 +31,7 @@ var safeguards = map[string]safeguard{
 	"PutPolicy":            {guard: guardPolicyChange},
 	"DeletePolicy":         {guard: guardPolicyChange},
 	"LabelHost":            {guard: guardPolicyChange},
+	"EditPolicies":         {guard: guardPolicyChange},
 	"AcceptPolicy":         {guard: guardAcceptPolicy, obsolete: nothingToAccept, execute: acceptPolicy},
 	"UnpinPoint":           {guard: guardUnpin, obsolete: pinChanged},
 	"PinPoint":             {guard: guardPin},

@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
-	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -34,98 +31,12 @@ func guardSetRetention(ctx context.Context, c *guardedCall) (connect.AnyResponse
 	if losesPoints := err == nil && g.Baseline != 0 && policy.Shortens(from, to); !c.rules.On() || !losesPoints {
 		return c.supersede(ctx, key)
 	}
-	if both := policy.Lengthen(from, to); !both.Equal(from) {
-		if _, err := c.site.Node.Propose(ctx, catalog.SetPolicy{Group: id, Policy: both}); err != nil {
-			return nil, err
-		}
+	if err := c.site.Policies.Lengthen(ctx, id, to); err != nil {
+		return nil, err
 	}
 	return c.postpone(ctx, c.method, &adminv1.SetRetentionRequest{Group: q.GetGroup(), Policy: to.String()}, requests.Request{
 		Summary: fmt.Sprintf("shorten the retention of group %s from %s to %s", id, from, to), Urgent: true, Key: key,
 	}, connect.NewResponse(&adminv1.SetRetentionResponse{Policy: to.String()}))
-}
-
-type lacksApprovalKey struct{}
-
-// lacksApproval reports whether a change of policies or labels must not reduce archiving or detection.
-func lacksApproval(ctx context.Context) bool { return ctx.Value(lacksApprovalKey{}) != nil }
-
-// guardPolicyChange lets the change through, unless it reduces archiving or detection and so needs
-// approval. The policy store holds back any shorter retention that follows from it, so what waits
-// is a request to accept that.
-func guardPolicyChange(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
-	attempt := ctx
-	if len(c.rules.Approvers) > 0 {
-		attempt = context.WithValue(ctx, lacksApprovalKey{}, true)
-	}
-	out, err := c.next(attempt)
-	if reduction, ok := errors.AsType[*store.ReductionError](err); ok {
-		// Its author repeats the call, so that it comes through here again.
-		out, err = c.approved(ctx, requests.Request{Summary: reduction.Summary, Repeat: true})
-	}
-	if err != nil || !c.rules.On() {
-		return out, err
-	}
-	if out, err = c.postponeAccept(ctx, out); err != nil {
-		return nil, &redoubt.Error{Op: "schedule the shorter retention", Err: err, Hint: "the rest of the change was stored; to schedule it later, run redoubt policy accept"}
-	}
-	return out, nil
-}
-
-func guardAcceptPolicy(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
-	if !c.rules.On() {
-		return c.next(ctx)
-	}
-	changes, err := c.site.Policies.Accept(ctx, c.request.(*adminv1.AcceptPolicyRequest).GetGroups(), true)
-	if err != nil {
-		return nil, err
-	}
-	return c.postponeAccept(ctx, connect.NewResponse(&adminv1.AcceptPolicyResponse{Changes: policyChanges(changes)}))
-}
-
-// postponeAccept stores a request for the changes in a response that shorten retention.
-func (c *guardedCall) postponeAccept(ctx context.Context, out connect.AnyResponse) (connect.AnyResponse, error) {
-	r := requests.Request{Groups: map[string]string{}, Subject: map[string]string{}, Urgent: true}
-	byPolicy := map[string][]string{}
-	for _, change := range out.Any().(interface {
-		GetChanges() []*adminv1.PolicyChange
-	}).GetChanges() {
-		if g, ok := c.catalog().Group(redoubt.GroupID(change.Group)); ok && change.Shortens {
-			r.Groups[change.Group], r.Subject[change.Group] = g.UUID, change.To
-			byPolicy[change.To] = append(byPolicy[change.To], change.Group)
-		}
-	}
-	if len(r.Groups) == 0 {
-		return out, nil
-	}
-	var parts []string
-	for _, to := range slices.Sorted(maps.Keys(byPolicy)) {
-		who := "group " + byPolicy[to][0]
-		if n := len(byPolicy[to]); n > 1 {
-			who = fmt.Sprint(n, " groups")
-		}
-		parts = append(parts, "of "+who+" to "+to)
-	}
-	r.Summary = "shorten the retention " + strings.Join(parts, ", and ")
-	return c.postpone(ctx, "AcceptPolicy", &adminv1.AcceptPolicyRequest{Groups: slices.Sorted(maps.Keys(r.Groups))}, r, out)
-}
-
-// shortenings lists what a request allows. A group whose policy has changed since is left alone.
-func shortenings(r *requests.Request) (all []store.Shortening) {
-	for name, uuid := range r.Groups {
-		all = append(all, store.Shortening{Group: redoubt.GroupID(name), UUID: uuid, To: r.Subject[name]})
-	}
-	return all
-}
-
-func nothingToAccept(s *Service, r *requests.Request) string {
-	if s.router.target.Policies.HoldsAny(shortenings(r)) {
-		return ""
-	}
-	return "the policies no longer ask for this retention"
-}
-
-func acceptPolicy(s *Service, ctx context.Context, r *requests.Request) error {
-	return s.router.target.Policies.AcceptExactly(ctx, shortenings(r))
 }
 
 // methodDefaultRetention stands for a change of target.retention, which is no call.

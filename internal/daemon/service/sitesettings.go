@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -72,12 +73,8 @@ func (s *siteSettings) CheckSetting(ctx context.Context, r *adminv1.CheckSetting
 		}
 		return &adminv1.CheckSettingResponse{}, s.target.Dispatcher.CheckMap(ctx, edits)
 	case len(r.GetPolicies()) > 0:
-		var edits []store.Edit
-		for _, e := range r.Policies {
-			label := e.GetLabel()
-			edits = append(edits, store.Edit{Put: e.GetPut().GetText(), Delete: e.GetDelete().GetName(), Host: label.GetName(), Set: label.GetSet(), Remove: label.GetRemove()})
-		}
-		return &adminv1.CheckSettingResponse{}, s.target.Policies.CheckShortening(ctx, edits)
+		changes, _, err := s.target.editPolicies(ctx, r.Policies, store.Order{DryRun: true})
+		return &adminv1.CheckSettingResponse{}, cmp.Or(err, store.RefuseShortening(opEditPolicies, "", changes))
 	}
 	return nil, &redoubt.Error{Op: "check a setting", Err: fmt.Errorf("the request has no setting that this node knows: %w", redoubt.ErrInvalid), Hint: "upgrade the node"}
 }

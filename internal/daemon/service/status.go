@@ -75,6 +75,7 @@ func (s *status) describe(r *adminv1.GetStatusRequest, addReverse func([]*adminv
 	out.Node.Health = admin.JoinHealth(out.Node.Health, &adminv1.Health{Reasons: s.alerts.view.Health()})
 	out.Node.Health = admin.JoinHealth(out.Node.Health, s.secondary.target.archiveHealth())
 	out.Node.Health.Notices = append(out.Node.Health.Notices, healthpb.Messages(s.requests.requestNotices(r.GetGroup())...)...)
+	out.Node.Health.Notices = append(out.Node.Health.Notices, healthpb.Messages(s.requests.heldNotices(r.GetGroup())...)...)
 	spooled := false
 	if s.node.Relay != nil {
 		out.Node.Health, spooled = admin.JoinHealth(out.Node.Health, out.Relays[0].Health), len(out.Relays[0].Spools) > 0

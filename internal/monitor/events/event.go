@@ -45,6 +45,9 @@ const (
 	// KindLock is a change of a group's retention lock, including the end of its grace period. Old
 	// and New describe the lock. With another outcome than OK, a node has defended a lock, or cannot.
 	KindLock = "lock"
+	// KindPolicy says that policies have weakened one key of a group's protection from Old to New.
+	// Action is ActionChange, and ID the key.
+	KindPolicy = "policy"
 	// KindDetection says that mass encryption is suspected in a group (Action suspect, with the clean
 	// point in New), or that a policy has turned its detection off (ActionChange).
 	KindDetection = "detection"
@@ -67,7 +70,7 @@ const (
 
 // Kinds returns all kinds of events.
 func Kinds() []string {
-	return []string{KindHealth, KindAction, KindJob, KindProduction, KindPlan, KindCheck, KindVerification, KindLock, KindDetection, KindQuorum, KindRequest, KindAlert, KindArchive, KindVCenter, KindLog}
+	return []string{KindHealth, KindAction, KindJob, KindProduction, KindPlan, KindCheck, KindVerification, KindLock, KindPolicy, KindDetection, KindQuorum, KindRequest, KindAlert, KindArchive, KindVCenter, KindLog}
 }
 
 // Actions of KindHealth.

@@ -34,6 +34,7 @@ var sentences = map[string]string{
 	"lock FreeLockedData":  "Node {node} refused to delete locked data of {object}",
 	"lock ReadLockRecord":  "Node {node} cannot read its record of retention locks",
 	"lock denied":          "Node {node} refused a command from {person}",
+	"policy change":        "Group {name} is protected less well, as {person} asked",
 	"detection change":     "Group {name} is no longer examined for ransomware",
 	"detection suspect":    "Redoubt suspects that ransomware is encrypting {object}",
 	"alert drop":           "Alert channel {name} dropped messages",

@@ -144,7 +144,8 @@ var phrases = map[string]string{
 
 	"PutPolicy":              "save <policy>",
 	"DeletePolicy":           "remove <policy>",
-	"AcceptPolicy":           "accept a policy's shorter retention[ for {groups}]",
+	"AcceptPolicy":           "accept the weaker settings of policies[ for {groups}]",
+	"EditPolicies":           "change the policies",
 	"PutPlan":                "save <plan>",
 	"DeletePlan":             "remove <plan>",
 	"StartPlan":              "start <plan>[ ({kind})]",

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/server"
@@ -32,7 +33,6 @@ type Options struct {
 	NoFix    bool
 	DryRun   bool
 	Wait     bool // for a recovery point, and not only for a snapshot
-	Remote   bool // the secondary site asks, so an existing group keeps its labels
 }
 
 func (o Options) settings() map[string]string {
@@ -52,9 +52,6 @@ func (h *Host) Protect(ctx context.Context, o Options) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := h.checkLabels(ctx, o); err != nil {
-		return nil, err
-	}
 	p, err := h.plan(ctx, record, o.Exclude)
 	if err != nil {
 		return nil, err
@@ -63,6 +60,10 @@ func (h *Host) Protect(ctx context.Context, o Options) (*Plan, error) {
 		return nil, protecting.refuse(redoubt.ErrState, p.Problems[i].Hint, "%s", p.Problems[i].Text)
 	}
 	if o.DryRun {
+		preview, _ := ask(ctx, h, h.Daemon.PreviewCall, admin.PreviewOf(&adminv1.CreateGroupRequest{Group: string(p.Group), Labels: o.Labels})) // It only adds warnings.
+		for _, c := range preview.GetConsequences() {
+			h.Warn(c.Text)
+		}
 		return p, nil
 	}
 	if p.NeedsConsent(o.NoFix) && !h.Agrees(ctx) {
@@ -80,21 +81,6 @@ func (h *Host) Protect(ctx context.Context, o Options) (*Plan, error) {
 		return nil, errors.Join(err, h.undo(context.WithoutCancel(ctx), record))
 	}
 	return p, h.await(ctx, p.Group, o.Wait)
-}
-
-// checkLabels keeps the site from changing the labels of an existing group. They select its policies,
-// and a host does not know which changes of those need approval.
-func (h *Host) checkLabels(ctx context.Context, o Options) error {
-	if !o.Remote || len(o.Labels) == 0 {
-		return nil
-	}
-	c, err := ask(ctx, h, h.Daemon.GetConfig, &adminv1.GetConfigRequest{})
-	for key, value := range o.Labels {
-		if g := serverGroup(c); g != nil && g.Labels[key] != value {
-			return protecting.refuse(redoubt.ErrDenied, "omit --label; or run the command on the server as root, without --host", "the secondary site cannot change the labels of group %s", g.Name)
-		}
-	}
-	return err
 }
 
 // admit returns the server's record, or refuses. The record of a new server has no hardware ID.

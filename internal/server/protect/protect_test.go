@@ -60,6 +60,10 @@ func (b *bed) GetStatus(context.Context, *adminv1.GetStatusRequest) (*adminv1.Ge
 	return &adminv1.GetStatusResponse{Groups: []*adminv1.Group{b.status}}, nil
 }
 
+func (b *bed) PreviewCall(context.Context, *adminv1.PreviewCallRequest) (*adminv1.PreviewCallResponse, error) {
+	return &adminv1.PreviewCallResponse{}, nil
+}
+
 func (b *bed) GetConfig(context.Context, *adminv1.GetConfigRequest) (*adminv1.GetConfigResponse, error) {
 	c := &adminv1.GetConfigResponse{Waiting: []*adminv1.WaitingGroup{{Name: "lost"}}}
 	g := &adminv1.ConfiguredGroup{Name: "srv", Labels: map[string]string{"env": "prod"}, Settings: map[string]*adminv1.ConfiguredValue{config.KeyCaptureServer: {Value: "true"}}}
@@ -230,17 +234,6 @@ func TestAClaimLiftsAFenceUnlessTheSiteKnowsOfAFailover(t *testing.T) {
 			t.Errorf("with the site %+v, the role is %d, want %d", site, got, want)
 		}
 	}
-}
-
-func TestSiteLabelsOnlyANewGroup(t *testing.T) {
-	b := newBed(t)
-	o := Options{Labels: map[string]string{"env": "prod"}, Remote: true}
-	b.protect(o, nil, "sda", "sdb")
-	b.protect(o, nil, "sda", "sdb")
-	o.Labels["env"] = "test"
-	b.protect(o, redoubt.ErrDenied, "sda", "sdb")
-	o.Remote = false
-	b.protect(o, nil, "sda", "sdb")
 }
 
 func TestRelease(t *testing.T) {

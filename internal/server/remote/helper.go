@@ -47,7 +47,7 @@ func carryOut(ctx context.Context, h *protect.Host) error {
 		err = protect.ErrNode
 	default:
 		var p *protect.Plan
-		p, err = h.Protect(ctx, protect.Options{Group: o.Group, Exclude: o.Exclude, Interval: o.Interval, Labels: o.Labels, NoFix: o.NoFix, DryRun: o.DryRun, Remote: true})
+		p, err = h.Protect(ctx, protect.Options{Group: o.Group, Exclude: o.Exclude, Interval: o.Interval, Labels: o.Labels, NoFix: o.NoFix, DryRun: o.DryRun})
 		if err == nil {
 			site.NeedsAccept = p.NeedsConsent(o.NoFix)
 		}

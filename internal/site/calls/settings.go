@@ -4,7 +4,7 @@ package calls
 var inCatalog = []string{
 	"SetRetention", "PinPoint", "UnpinPoint", "HoldPoint", "LockRetention", "UnlockRetention", "SetLockSettings",
 	"SetSafeguards", "CancelRequest", "ForwardEvents",
-	"PutPolicy", "DeletePolicy", "AcceptPolicy", "LabelHost", "PutPlan", "DeletePlan",
+	"PutPolicy", "DeletePolicy", "AcceptPolicy", "LabelHost", "EditPolicies", "PutPlan", "DeletePlan",
 	"SetLink", "DeleteLink", "MapMachines", "ShareDisk", "UnshareDisk",
 	"PutAlertChannel", "DeleteAlertChannel", "SetAlertTiming", "SetArchive", "RemoveArchive",
 	"ConnectVCenter", "DisconnectVCenter", "ForgetVCenterMatch",

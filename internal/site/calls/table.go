@@ -206,6 +206,7 @@ var table = map[string]Call{
 	"ExplainPolicy": {By: groupHostOrNode, Op: "explain the policies of group"},
 	"AcceptPolicy":  {By: node, Op: "accept policy", Loss: Assessed, Safeguard: Delayed, Command: "policy accept"},
 	"LabelHost":     {By: node, Op: "label host", Loss: Assessed, Safeguard: Delayed, Object: "host", Command: "host label"},
+	"EditPolicies":  {By: node, Op: "change the policies", Loss: Assessed, Safeguard: Delayed, Command: "site apply"},
 
 	"PutPlan":          {By: node, Op: "store plan", Loss: DestroysNothing, Safeguard: PartOfFailover, Object: "plan", Command: "plan put"},
 	"ValidatePlan":     {By: node, Op: "validate plan"},

@@ -383,6 +383,12 @@ var (
 	MoreRequestsPending = RequestPending.variant(Notice,
 		"{count} more requests are pending",
 		"run redoubt request list")
+	PolicyUnmatched = define("policy-unmatched", Warning, "docs/guides/policies.md",
+		"policy {policy} no longer matches any group; it used to match {groups}",
+		"correct the policy's match or the labels; if the policy is no longer needed, run redoubt policy remove {policy}")
+	PolicyHeld = define("policy-held", Notice, "docs/guides/policies.md",
+		"the policies ask for weaker protection of {groups}, which the site holds back",
+		"for details, run redoubt policy status; correct the policies or labels, or run redoubt policy accept")
 	OneNode = define("one-node", Notice, "docs/guides/small-sites.md",
 		"no redundancy: the secondary site has one node, so all recovery points are lost if {node} loses its disk",
 		"to add a node, run `redoubt token create --role target` on a node, and redoubt join on the new server")

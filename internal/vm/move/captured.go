@@ -162,8 +162,12 @@ func (c *capturer) protect(ctx context.Context) (err error) {
 	if r.Disks, err = c.disks(ctx, exclude); err == nil && waiting != nil {
 		r.Disks, err = c.fitToWaiting(r.Disks, waiting)
 	}
-	if err != nil || o.DryRun {
+	if err != nil {
 		return err
+	}
+	if o.DryRun {
+		c.previewLabels(ctx, p.Group, o.Labels)
+		return nil
 	}
 	if own != nil {
 		r.Disks = nil // the daemon adds and removes them

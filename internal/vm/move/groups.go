@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
@@ -54,6 +55,14 @@ func (h *Host) createGroup(ctx context.Context, r *adminv1.CreateGroupRequest) e
 	made, err := ask(ctx, h.daemon.CreateGroup, r)
 	h.report.Warn(made.GetWarnings()...)
 	return err
+}
+
+// previewLabels warns in a dry run of labels that would weaken a group's protection, as createGroup does.
+func (h *Host) previewLabels(ctx context.Context, group string, labels map[string]string) {
+	preview, _ := ask(ctx, h.daemon.PreviewCall, admin.PreviewOf(&adminv1.CreateGroupRequest{Group: group, Labels: labels})) // The site holds that back in any case.
+	for _, c := range preview.GetConsequences() {
+		h.report.Warn(c.Text)
+	}
 }
 
 // underFreeName calls create, with other names in p.Group for as long as the name is taken.

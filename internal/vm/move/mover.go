@@ -103,6 +103,9 @@ func (m *mover) run(ctx context.Context, d *libvirt.Domain, way direction) (err 
 		m.report.Say("continuing the unfinished disk move of VM %s, with its original options", m.name)
 	}
 	if m.options.DryRun {
+		if way == protect {
+			m.previewLabels(ctx, m.Plan.Group, m.Plan.Labels)
+		}
 		return nil
 	}
 	if err := m.save(); err != nil {

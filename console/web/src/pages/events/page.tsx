@@ -25,6 +25,7 @@ const kinds = anyOf([
   "check",
   "verification",
   "lock",
+  "policy",
   "detection",
   "quorum",
   "request",

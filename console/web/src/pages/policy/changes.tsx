@@ -6,10 +6,10 @@ import { settingName, settingText } from "./settings";
 export const shortens = (changes: PolicyChange[]) => changes.some((change) => change.shortens);
 
 export function Changes({ of }: { of: PolicyChange[] }) {
-  const shortened = of.filter((change) => change.shortens);
+  const weaker = of.filter((change) => change.weakens);
   return (
     <Table
-      rows={[...shortened, ...of.filter((change) => !change.shortens)]}
+      rows={[...weaker, ...of.filter((change) => !change.weakens)]}
       limit={10}
       id={({ group, key }) => `${group} ${key}`}
       empty="No setting of any group changes."
@@ -17,9 +17,10 @@ export function Changes({ of }: { of: PolicyChange[] }) {
         Group: ({ group }) => group,
         Setting: ({ key }) => settingName(key),
         From: ({ key, from }) => settingText(key, from),
-        To: ({ key, to, noEffect }) => (
+        To: ({ key, to, noEffect, weakens }) => (
           <>
             {settingText(key, to)}
+            {weakens && <small>Weakens protection</small>}
             {noEffect && <small>No effect: {noEffect}</small>}
           </>
         ),

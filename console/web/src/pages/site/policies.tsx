@@ -14,6 +14,10 @@ import { Answer } from "../../ui/notice";
 import { State } from "../../ui/state";
 import { settingName, settingText } from "../policy/settings";
 
+const named = 10;
+const some = (groups: string[]) =>
+  groups.slice(0, named).join(", ") + (groups.length > named ? ` and ${count(groups.length - named)} more` : "");
+
 export function Policies() {
   const answer = useLoad((o) => api.listPolicies({}, o), [], [changed.policies.value, every(10)]);
   return (
@@ -46,7 +50,13 @@ export function Policies() {
                 Priority: (policy) => policy.priority,
                 Hosts: (policy) => labels(policy.hostLabels) || "All",
                 Groups: (policy) => labels(policy.groupLabels) || "All",
-                "Applied to": (policy) => `${count(policy.applied)} of ${plural(policy.groups, "group")}`,
+                "Applied to": (policy) => (
+                  <>
+                    {`${count(policy.applied)} of ${plural(policy.groups, "group")}`}
+                    <small>{some(policy.matched)}</small>
+                    {policy.overridden.length > 0 && <small>Overridden in {some(policy.overridden)}</small>}
+                  </>
+                ),
                 Version: (policy) => String(policy.version),
               }}
             />
@@ -79,17 +89,17 @@ function Exceptions({ settings }: { settings: PolicySetting[] }) {
             <small>{note}</small>
           </>
         ),
-        Action: ({ state, group, key, wanted }) =>
+        Action: ({ state, group }) =>
           state === "held" && (
             <Action
               label="Accept"
-              title={`Shorten the retention of ${group}`}
+              title={`Accept the weaker protection of ${group}`}
               kind="danger"
               name={group}
               call={() => prepare("acceptPolicy", { groups: [group] })}
               command={() => ["policy", "accept", ...operands(group)]}
             >
-              <p>The group gets the policy's retention: {wanted ? settingText(key, wanted) : "the default"}.</p>
+              <p>The group gets all the values that are held back for it.</p>
             </Action>
           ),
       }}
