@@ -126,7 +126,7 @@ func TestARebuiltSiteGetsItsSettingsBack(t *testing.T) {
 	}
 	preview := b.wouldFail(restore("--dry-run")...)
 	t.Log(preview)
-	has(preview, "# for the auditors", "alert channel webhook", "does not exist yet", "approvers", "emulator=/opt/qemu")
+	has(preview, "# for the auditors", "alert channel webhook", "does not exist yet", "emulator=/opt/qemu")
 	has(b.wouldFail(restore("--dry-run", "--json")...), "would restore")
 	if _, err := b.try("plan", "show", "shop"); err == nil {
 		t.Error("the dry run stored the plan")

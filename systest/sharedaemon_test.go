@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -400,10 +401,13 @@ func TestShareSettings(t *testing.T) {
 		"no longer apply: --initiator "+testInitiator+" --portal "+node.Name+"=127.0.0.1:3263 --write-through")
 	b.ok(node, share+siteInitiator+" --json --secret-file "+file, `"changed":false`)
 	b.reports(host, "share-not-at-site", false)
-	warned, err := exec.Command(filepath.Join(b.site.BinDir, "redoubt"), "--socket", node.AdminSocket(), "site", "export").CombinedOutput()
-	if err != nil || !strings.Contains(string(warned), "does not have the iSCSI shares") {
-		t.Errorf("site export printed %s: %v", warned, err)
-	}
+	siteFile := filepath.Join(b.dir, "site.yaml")
+	exported := b.ok(node, "site export", siteInitiator)
+	b.must(os.WriteFile(siteFile, []byte(regexp.MustCompile(`secrets/share\S+`).ReplaceAllLiteralString(exported, file)), 0o600))
+	b.ok(node, "site apply --json --prune "+siteFile, `"changed":false`)
+	b.ok(node, "disk unshare GROUP a")
+	b.ok(node, "site apply "+siteFile, "applied: add share of")
+	b.ok(node, share+siteInitiator+" --json --secret-file "+file, `"changed":false`)
 	atHost.fail("the port is in use")
 	b.reports(host, "share-failed", true)
 	atHost.fail("")

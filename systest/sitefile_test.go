@@ -168,7 +168,7 @@ archive: {bucket: %[4]s, rate: 8MiB}
 	shorter := edit(text, long, short)
 	b.apply(edit(shorter, "7s", "9s"), local...).want(b, 4, false, "4:", "--shorten")
 	b.apply(shorter, append(local, "--shorten")...).want(b, 4, true, "waiting policy gold")
-	b.apply(shorter, local...).want(b, 4, false, "waiting retention from policies")
+	b.apply(shorter, local...).want(b, 4, false, "waiting protection from policies")
 	b.ok("request", "cancel", "--all")
 	as := func(person []string, args ...string) {
 		_, err := b.site.Run(b.ctx, append(args, person...)...)

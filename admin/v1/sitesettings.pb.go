@@ -64,6 +64,7 @@ type GetSiteSettingsResponse struct {
 	Settings      []byte                    `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`                       // JSON, as in docs/internals/formats/site-settings.md, without the channels
 	Channels      []*PutAlertChannelRequest `protobuf:"bytes,2,rep,name=channels,proto3" json:"channels,omitempty"`                       // a secret that is set reads "(secret)"
 	CallerRole    string                    `protobuf:"bytes,3,opt,name=caller_role,json=callerRole,proto3" json:"caller_role,omitempty"` // empty on the local socket
+	Pending       []*PendingSetting         `protobuf:"bytes,4,rep,name=pending,proto3" json:"pending,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -119,9 +120,83 @@ func (x *GetSiteSettingsResponse) GetCallerRole() string {
 	return ""
 }
 
+func (x *GetSiteSettingsResponse) GetPending() []*PendingSetting {
+	if x != nil {
+		return x.Pending
+	}
+	return nil
+}
+
+// PendingSetting is a pending request that would change one of the settings.
+type PendingSetting struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Request       *HeldRequest           `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
+	Call          []byte                 `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`        // the message of the request's method, in the binary format
+	Partial       bool                   `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"` // the call has secrets, so only the fields that name its object are set
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PendingSetting) Reset() {
+	*x = PendingSetting{}
+	mi := &file_admin_v1_sitesettings_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PendingSetting) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PendingSetting) ProtoMessage() {}
+
+func (x *PendingSetting) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_sitesettings_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PendingSetting.ProtoReflect.Descriptor instead.
+func (*PendingSetting) Descriptor() ([]byte, []int) {
+	return file_admin_v1_sitesettings_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PendingSetting) GetRequest() *HeldRequest {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *PendingSetting) GetCall() []byte {
+	if x != nil {
+		return x.Call
+	}
+	return nil
+}
+
+func (x *PendingSetting) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
 // CheckSettingRequest sets one of its fields.
 type CheckSettingRequest struct {
-	state         protoimpl.MessageState  `protogen:"open.v1"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Share      *ShareDiskRequest      `protobuf:"bytes,10,opt,name=share,proto3" json:"share,omitempty"`
+	Vcenter    *ConnectVCenterRequest `protobuf:"bytes,11,opt,name=vcenter,proto3" json:"vcenter,omitempty"` // only on the local socket; vCenter is not contacted
+	Safeguards *SetSafeguardsRequest  `protobuf:"bytes,12,opt,name=safeguards,proto3" json:"safeguards,omitempty"`
+	Forwarding *ForwardEventsRequest  `protobuf:"bytes,13,opt,name=forwarding,proto3" json:"forwarding,omitempty"` // only with pending
+	// Given in addition: the ID of a pending request. secrets_differ then says whether that is for another call.
+	Pending       string                  `protobuf:"bytes,14,opt,name=pending,proto3" json:"pending,omitempty"`
 	Channel       *PutAlertChannelRequest `protobuf:"bytes,1,opt,name=channel,proto3" json:"channel,omitempty"`
 	Archive       *SetArchiveRequest      `protobuf:"bytes,2,opt,name=archive,proto3" json:"archive,omitempty"`   // the bucket is not contacted
 	Mappings      []*MapMachinesRequest   `protobuf:"bytes,3,rep,name=mappings,proto3" json:"mappings,omitempty"` // the last one is checked, as if the others had been made
@@ -132,7 +207,7 @@ type CheckSettingRequest struct {
 
 func (x *CheckSettingRequest) Reset() {
 	*x = CheckSettingRequest{}
-	mi := &file_admin_v1_sitesettings_proto_msgTypes[2]
+	mi := &file_admin_v1_sitesettings_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -144,7 +219,7 @@ func (x *CheckSettingRequest) String() string {
 func (*CheckSettingRequest) ProtoMessage() {}
 
 func (x *CheckSettingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_sitesettings_proto_msgTypes[2]
+	mi := &file_admin_v1_sitesettings_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -157,7 +232,42 @@ func (x *CheckSettingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckSettingRequest.ProtoReflect.Descriptor instead.
 func (*CheckSettingRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_sitesettings_proto_rawDescGZIP(), []int{2}
+	return file_admin_v1_sitesettings_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *CheckSettingRequest) GetShare() *ShareDiskRequest {
+	if x != nil {
+		return x.Share
+	}
+	return nil
+}
+
+func (x *CheckSettingRequest) GetVcenter() *ConnectVCenterRequest {
+	if x != nil {
+		return x.Vcenter
+	}
+	return nil
+}
+
+func (x *CheckSettingRequest) GetSafeguards() *SetSafeguardsRequest {
+	if x != nil {
+		return x.Safeguards
+	}
+	return nil
+}
+
+func (x *CheckSettingRequest) GetForwarding() *ForwardEventsRequest {
+	if x != nil {
+		return x.Forwarding
+	}
+	return nil
+}
+
+func (x *CheckSettingRequest) GetPending() string {
+	if x != nil {
+		return x.Pending
+	}
+	return ""
 }
 
 func (x *CheckSettingRequest) GetChannel() *PutAlertChannelRequest {
@@ -200,7 +310,7 @@ type PolicyEdit struct {
 
 func (x *PolicyEdit) Reset() {
 	*x = PolicyEdit{}
-	mi := &file_admin_v1_sitesettings_proto_msgTypes[3]
+	mi := &file_admin_v1_sitesettings_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -212,7 +322,7 @@ func (x *PolicyEdit) String() string {
 func (*PolicyEdit) ProtoMessage() {}
 
 func (x *PolicyEdit) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_sitesettings_proto_msgTypes[3]
+	mi := &file_admin_v1_sitesettings_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -225,7 +335,7 @@ func (x *PolicyEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyEdit.ProtoReflect.Descriptor instead.
 func (*PolicyEdit) Descriptor() ([]byte, []int) {
-	return file_admin_v1_sitesettings_proto_rawDescGZIP(), []int{3}
+	return file_admin_v1_sitesettings_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PolicyEdit) GetPut() *PutPolicyRequest {
@@ -251,7 +361,7 @@ func (x *PolicyEdit) GetLabel() *LabelHostRequest {
 
 type CheckSettingResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The secrets of the channel or archive are not the stored ones. They are compared only if
+	// The secrets of the setting are not the stored ones. They are compared only if
 	// everything else is equal.
 	SecretsDiffer bool `protobuf:"varint,1,opt,name=secrets_differ,json=secretsDiffer,proto3" json:"secrets_differ,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -260,7 +370,7 @@ type CheckSettingResponse struct {
 
 func (x *CheckSettingResponse) Reset() {
 	*x = CheckSettingResponse{}
-	mi := &file_admin_v1_sitesettings_proto_msgTypes[4]
+	mi := &file_admin_v1_sitesettings_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -272,7 +382,7 @@ func (x *CheckSettingResponse) String() string {
 func (*CheckSettingResponse) ProtoMessage() {}
 
 func (x *CheckSettingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_sitesettings_proto_msgTypes[4]
+	mi := &file_admin_v1_sitesettings_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -285,7 +395,7 @@ func (x *CheckSettingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckSettingResponse.ProtoReflect.Descriptor instead.
 func (*CheckSettingResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_sitesettings_proto_rawDescGZIP(), []int{4}
+	return file_admin_v1_sitesettings_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CheckSettingResponse) GetSecretsDiffer() bool {
@@ -305,7 +415,7 @@ type EditPoliciesRequest struct {
 
 func (x *EditPoliciesRequest) Reset() {
 	*x = EditPoliciesRequest{}
-	mi := &file_admin_v1_sitesettings_proto_msgTypes[5]
+	mi := &file_admin_v1_sitesettings_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -317,7 +427,7 @@ func (x *EditPoliciesRequest) String() string {
 func (*EditPoliciesRequest) ProtoMessage() {}
 
 func (x *EditPoliciesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_sitesettings_proto_msgTypes[5]
+	mi := &file_admin_v1_sitesettings_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -330,7 +440,7 @@ func (x *EditPoliciesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditPoliciesRequest.ProtoReflect.Descriptor instead.
 func (*EditPoliciesRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_sitesettings_proto_rawDescGZIP(), []int{5}
+	return file_admin_v1_sitesettings_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *EditPoliciesRequest) GetEdits() []*PolicyEdit {
@@ -358,7 +468,7 @@ type EditPoliciesResponse struct {
 
 func (x *EditPoliciesResponse) Reset() {
 	*x = EditPoliciesResponse{}
-	mi := &file_admin_v1_sitesettings_proto_msgTypes[6]
+	mi := &file_admin_v1_sitesettings_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -370,7 +480,7 @@ func (x *EditPoliciesResponse) String() string {
 func (*EditPoliciesResponse) ProtoMessage() {}
 
 func (x *EditPoliciesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_sitesettings_proto_msgTypes[6]
+	mi := &file_admin_v1_sitesettings_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -383,7 +493,7 @@ func (x *EditPoliciesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditPoliciesResponse.ProtoReflect.Descriptor instead.
 func (*EditPoliciesResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_sitesettings_proto_rawDescGZIP(), []int{6}
+	return file_admin_v1_sitesettings_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *EditPoliciesResponse) GetChanges() []*PolicyChange {
@@ -411,14 +521,29 @@ var File_admin_v1_sitesettings_proto protoreflect.FileDescriptor
 
 const file_admin_v1_sitesettings_proto_rawDesc = "" +
 	"\n" +
-	"\x1badmin/v1/sitesettings.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/alert.proto\x1a\x16admin/v1/archive.proto\x1a\x15admin/v1/policy.proto\x1a\x17admin/v1/requests.proto\x1a\x15admin/v1/runner.proto\"\x18\n" +
-	"\x16GetSiteSettingsRequest\"\x9c\x01\n" +
+	"\x1badmin/v1/sitesettings.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/alert.proto\x1a\x16admin/v1/archive.proto\x1a\x15admin/v1/events.proto\x1a\x15admin/v1/policy.proto\x1a\x17admin/v1/requests.proto\x1a\x15admin/v1/runner.proto\x1a\x14admin/v1/share.proto\x1a\x16admin/v1/vcenter.proto\"\x18\n" +
+	"\x16GetSiteSettingsRequest\"\xd8\x01\n" +
 	"\x17GetSiteSettingsResponse\x12\x1a\n" +
 	"\bsettings\x18\x01 \x01(\fR\bsettings\x12D\n" +
 	"\bchannels\x18\x02 \x03(\v2(.redoubt.admin.v1.PutAlertChannelRequestR\bchannels\x12\x1f\n" +
 	"\vcaller_role\x18\x03 \x01(\tR\n" +
-	"callerRole\"\x94\x02\n" +
-	"\x13CheckSettingRequest\x12B\n" +
+	"callerRole\x12:\n" +
+	"\apending\x18\x04 \x03(\v2 .redoubt.admin.v1.PendingSettingR\apending\"w\n" +
+	"\x0ePendingSetting\x127\n" +
+	"\arequest\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\arequest\x12\x12\n" +
+	"\x04call\x18\x02 \x01(\fR\x04call\x12\x18\n" +
+	"\apartial\x18\x03 \x01(\bR\apartial\"\xbb\x04\n" +
+	"\x13CheckSettingRequest\x128\n" +
+	"\x05share\x18\n" +
+	" \x01(\v2\".redoubt.admin.v1.ShareDiskRequestR\x05share\x12A\n" +
+	"\avcenter\x18\v \x01(\v2'.redoubt.admin.v1.ConnectVCenterRequestR\avcenter\x12F\n" +
+	"\n" +
+	"safeguards\x18\f \x01(\v2&.redoubt.admin.v1.SetSafeguardsRequestR\n" +
+	"safeguards\x12F\n" +
+	"\n" +
+	"forwarding\x18\r \x01(\v2&.redoubt.admin.v1.ForwardEventsRequestR\n" +
+	"forwarding\x12\x18\n" +
+	"\apending\x18\x0e \x01(\tR\apending\x12B\n" +
 	"\achannel\x18\x01 \x01(\v2(.redoubt.admin.v1.PutAlertChannelRequestR\achannel\x12=\n" +
 	"\aarchive\x18\x02 \x01(\v2#.redoubt.admin.v1.SetArchiveRequestR\aarchive\x12@\n" +
 	"\bmappings\x18\x03 \x03(\v2$.redoubt.admin.v1.MapMachinesRequestR\bmappings\x128\n" +
@@ -450,41 +575,52 @@ func file_admin_v1_sitesettings_proto_rawDescGZIP() []byte {
 	return file_admin_v1_sitesettings_proto_rawDescData
 }
 
-var file_admin_v1_sitesettings_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_admin_v1_sitesettings_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_admin_v1_sitesettings_proto_goTypes = []any{
 	(*GetSiteSettingsRequest)(nil),  // 0: redoubt.admin.v1.GetSiteSettingsRequest
 	(*GetSiteSettingsResponse)(nil), // 1: redoubt.admin.v1.GetSiteSettingsResponse
-	(*CheckSettingRequest)(nil),     // 2: redoubt.admin.v1.CheckSettingRequest
-	(*PolicyEdit)(nil),              // 3: redoubt.admin.v1.PolicyEdit
-	(*CheckSettingResponse)(nil),    // 4: redoubt.admin.v1.CheckSettingResponse
-	(*EditPoliciesRequest)(nil),     // 5: redoubt.admin.v1.EditPoliciesRequest
-	(*EditPoliciesResponse)(nil),    // 6: redoubt.admin.v1.EditPoliciesResponse
-	(*PutAlertChannelRequest)(nil),  // 7: redoubt.admin.v1.PutAlertChannelRequest
-	(*SetArchiveRequest)(nil),       // 8: redoubt.admin.v1.SetArchiveRequest
-	(*MapMachinesRequest)(nil),      // 9: redoubt.admin.v1.MapMachinesRequest
-	(*PutPolicyRequest)(nil),        // 10: redoubt.admin.v1.PutPolicyRequest
-	(*DeletePolicyRequest)(nil),     // 11: redoubt.admin.v1.DeletePolicyRequest
-	(*LabelHostRequest)(nil),        // 12: redoubt.admin.v1.LabelHostRequest
-	(*PolicyChange)(nil),            // 13: redoubt.admin.v1.PolicyChange
-	(*HeldRequest)(nil),             // 14: redoubt.admin.v1.HeldRequest
+	(*PendingSetting)(nil),          // 2: redoubt.admin.v1.PendingSetting
+	(*CheckSettingRequest)(nil),     // 3: redoubt.admin.v1.CheckSettingRequest
+	(*PolicyEdit)(nil),              // 4: redoubt.admin.v1.PolicyEdit
+	(*CheckSettingResponse)(nil),    // 5: redoubt.admin.v1.CheckSettingResponse
+	(*EditPoliciesRequest)(nil),     // 6: redoubt.admin.v1.EditPoliciesRequest
+	(*EditPoliciesResponse)(nil),    // 7: redoubt.admin.v1.EditPoliciesResponse
+	(*PutAlertChannelRequest)(nil),  // 8: redoubt.admin.v1.PutAlertChannelRequest
+	(*HeldRequest)(nil),             // 9: redoubt.admin.v1.HeldRequest
+	(*ShareDiskRequest)(nil),        // 10: redoubt.admin.v1.ShareDiskRequest
+	(*ConnectVCenterRequest)(nil),   // 11: redoubt.admin.v1.ConnectVCenterRequest
+	(*SetSafeguardsRequest)(nil),    // 12: redoubt.admin.v1.SetSafeguardsRequest
+	(*ForwardEventsRequest)(nil),    // 13: redoubt.admin.v1.ForwardEventsRequest
+	(*SetArchiveRequest)(nil),       // 14: redoubt.admin.v1.SetArchiveRequest
+	(*MapMachinesRequest)(nil),      // 15: redoubt.admin.v1.MapMachinesRequest
+	(*PutPolicyRequest)(nil),        // 16: redoubt.admin.v1.PutPolicyRequest
+	(*DeletePolicyRequest)(nil),     // 17: redoubt.admin.v1.DeletePolicyRequest
+	(*LabelHostRequest)(nil),        // 18: redoubt.admin.v1.LabelHostRequest
+	(*PolicyChange)(nil),            // 19: redoubt.admin.v1.PolicyChange
 }
 var file_admin_v1_sitesettings_proto_depIdxs = []int32{
-	7,  // 0: redoubt.admin.v1.GetSiteSettingsResponse.channels:type_name -> redoubt.admin.v1.PutAlertChannelRequest
-	7,  // 1: redoubt.admin.v1.CheckSettingRequest.channel:type_name -> redoubt.admin.v1.PutAlertChannelRequest
-	8,  // 2: redoubt.admin.v1.CheckSettingRequest.archive:type_name -> redoubt.admin.v1.SetArchiveRequest
-	9,  // 3: redoubt.admin.v1.CheckSettingRequest.mappings:type_name -> redoubt.admin.v1.MapMachinesRequest
-	3,  // 4: redoubt.admin.v1.CheckSettingRequest.policies:type_name -> redoubt.admin.v1.PolicyEdit
-	10, // 5: redoubt.admin.v1.PolicyEdit.put:type_name -> redoubt.admin.v1.PutPolicyRequest
-	11, // 6: redoubt.admin.v1.PolicyEdit.delete:type_name -> redoubt.admin.v1.DeletePolicyRequest
-	12, // 7: redoubt.admin.v1.PolicyEdit.label:type_name -> redoubt.admin.v1.LabelHostRequest
-	3,  // 8: redoubt.admin.v1.EditPoliciesRequest.edits:type_name -> redoubt.admin.v1.PolicyEdit
-	13, // 9: redoubt.admin.v1.EditPoliciesResponse.changes:type_name -> redoubt.admin.v1.PolicyChange
-	14, // 10: redoubt.admin.v1.EditPoliciesResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	8,  // 0: redoubt.admin.v1.GetSiteSettingsResponse.channels:type_name -> redoubt.admin.v1.PutAlertChannelRequest
+	2,  // 1: redoubt.admin.v1.GetSiteSettingsResponse.pending:type_name -> redoubt.admin.v1.PendingSetting
+	9,  // 2: redoubt.admin.v1.PendingSetting.request:type_name -> redoubt.admin.v1.HeldRequest
+	10, // 3: redoubt.admin.v1.CheckSettingRequest.share:type_name -> redoubt.admin.v1.ShareDiskRequest
+	11, // 4: redoubt.admin.v1.CheckSettingRequest.vcenter:type_name -> redoubt.admin.v1.ConnectVCenterRequest
+	12, // 5: redoubt.admin.v1.CheckSettingRequest.safeguards:type_name -> redoubt.admin.v1.SetSafeguardsRequest
+	13, // 6: redoubt.admin.v1.CheckSettingRequest.forwarding:type_name -> redoubt.admin.v1.ForwardEventsRequest
+	8,  // 7: redoubt.admin.v1.CheckSettingRequest.channel:type_name -> redoubt.admin.v1.PutAlertChannelRequest
+	14, // 8: redoubt.admin.v1.CheckSettingRequest.archive:type_name -> redoubt.admin.v1.SetArchiveRequest
+	15, // 9: redoubt.admin.v1.CheckSettingRequest.mappings:type_name -> redoubt.admin.v1.MapMachinesRequest
+	4,  // 10: redoubt.admin.v1.CheckSettingRequest.policies:type_name -> redoubt.admin.v1.PolicyEdit
+	16, // 11: redoubt.admin.v1.PolicyEdit.put:type_name -> redoubt.admin.v1.PutPolicyRequest
+	17, // 12: redoubt.admin.v1.PolicyEdit.delete:type_name -> redoubt.admin.v1.DeletePolicyRequest
+	18, // 13: redoubt.admin.v1.PolicyEdit.label:type_name -> redoubt.admin.v1.LabelHostRequest
+	4,  // 14: redoubt.admin.v1.EditPoliciesRequest.edits:type_name -> redoubt.admin.v1.PolicyEdit
+	19, // 15: redoubt.admin.v1.EditPoliciesResponse.changes:type_name -> redoubt.admin.v1.PolicyChange
+	9,  // 16: redoubt.admin.v1.EditPoliciesResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_sitesettings_proto_init() }
@@ -494,16 +630,19 @@ func file_admin_v1_sitesettings_proto_init() {
 	}
 	file_admin_v1_alert_proto_init()
 	file_admin_v1_archive_proto_init()
+	file_admin_v1_events_proto_init()
 	file_admin_v1_policy_proto_init()
 	file_admin_v1_requests_proto_init()
 	file_admin_v1_runner_proto_init()
+	file_admin_v1_share_proto_init()
+	file_admin_v1_vcenter_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_sitesettings_proto_rawDesc), len(file_admin_v1_sitesettings_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -20,8 +21,9 @@ import (
 
 type settingsRestore struct {
 	bucketCommand
-	site                      string
-	listOnly, dryRun, shorten bool
+	site             string
+	listOnly, dryRun bool
+	options          sitesettings.RestoreOptions
 }
 
 func archiveSettingsCommand(a *app) *cobra.Command {
@@ -37,7 +39,8 @@ none. The usual rights, delays and approvals apply. If it exits with code 4, som
 	f.StringVar(&b.site, "site", "", "use the settings of the site with this `ID` (default: the last site other than this one)")
 	f.BoolVar(&b.listOnly, "list", false, "only list the archived versions; this needs no site")
 	f.BoolVar(&b.dryRun, "dry-run", false, "only show what would be applied; the exit code is 4 if a setting cannot be restored")
-	f.BoolVar(&b.shorten, "shorten", false, "also apply settings that shorten the retention of existing groups")
+	f.BoolVar(&b.options.Shorten, "shorten", false, "also apply settings that shorten the retention of existing groups")
+	f.BoolVar(&b.options.GrantAccess, "grant-access", false, "also restore the approvers, event forwarding, iSCSI shares and vCenter; check them first with --dry-run")
 	return b.define(c, b.run)
 }
 
@@ -90,7 +93,7 @@ func (b *settingsRestore) run(c *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
-	steps, manual := v.Restore(ctx, site, b.id, b.shorten)
+	steps, manual := v.Restore(ctx, site, b.id, b.options)
 	for _, s := range steps {
 		b.warn(stepWarnings(s, s.Warnings))
 	}
@@ -105,7 +108,11 @@ func (b *settingsRestore) run(c *cobra.Command, _ []string) error {
 	if b.asks() {
 		preview.print(b.err)
 	}
-	if err := b.confirmSteps(c.Context(), steps, []string{"these settings replace those of the same name"}); err != nil {
+	consequences := notices("these settings replace those of the same name")
+	for _, s := range steps {
+		consequences = append(consequences, b.stepConsequences(c.Context(), s)...)
+	}
+	if err := b.confirm(c.Context(), consequences); err != nil {
 		return err
 	}
 	out, left := b.apply(c.Context(), heading, steps, false)
@@ -137,7 +144,7 @@ func (b *settingsRestore) apply(ctx context.Context, out restoredSettings, steps
 func (b *settingsRestore) applyStep(ctx context.Context, s sitesettings.Step) error {
 	held, warnings, err := b.runStep(ctx, s)
 	if b.warn(warnings); held != nil {
-		return fmt.Errorf("the shorter retention waits in request %s, which runs by itself", held.Id)
+		return errors.New(describeHeld(held))
 	}
 	return err
 }

@@ -25,7 +25,8 @@ func siteExportCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "export", Short: "print the site's settings as one YAML file", Args: args(),
 		Long: `Run it on a node. The file has the policies, plans, alert channels, bandwidth limits, VM mappings, labels
-of hosts, retention, locks and archive settings. In place of each secret, it names a file for you to create.`,
+of hosts, retention, locks, the archive, event forwarding, vCenter, iSCSI shares and safeguards. In place of each
+secret, it names a file for you to create.`,
 		Example: "  redoubt site export > site.yaml",
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			site, err := query(c.Context(), a, a.timeout, func(client *admin.Client, ctx context.Context, _ any) (*sitesettings.Site, error) {
@@ -38,9 +39,8 @@ of hosts, retention, locks and archive settings. In place of each secret, it nam
 			if err != nil {
 				return err
 			}
-			status, _ := ask(c.Context(), a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{}) // The file is useful without the warning.
-			if slices.ContainsFunc(status.GetGroups(), func(g *adminv1.Group) bool { return len(g.Shares) > 0 }) {
-				a.warn([]string{"the file does not have the iSCSI shares; redoubt group show lists them, and redoubt disk share sets them up on another site"})
+			if site.Outdated() {
+				a.warn([]string{"the file lacks event forwarding, vCenter and iSCSI shares, because the node has an older version of Redoubt"})
 			}
 			if a.json {
 				return a.printJSON(map[string]string{"text": string(text)})
@@ -55,6 +55,7 @@ type siteApply struct {
 	*app
 	options sitesettings.Options
 	dryRun  bool
+	check   bool
 	name    string
 	file    *sitesettings.File
 }
@@ -64,17 +65,20 @@ func siteApplyCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "apply FILE", Short: "give the site the settings in a YAML file", Args: args("FILE"),
 		Long: `Run it on a node. It changes only what differs, and nothing if the file has an error. The file - is
-standard input. A section that the file omits is left alone, even with --prune.
+standard input. A section that the file omits is left alone, even with --prune. Pending requests
+that contradict the file are cancelled.
 
 The usual rights, delays and approvals apply. The exit code is 4 if a change waits for one of them,
 or for its group to be protected. All other changes are then in force, and you can repeat the command.`,
-		Example: "  redoubt site apply site.yaml --dry-run\n  redoubt site apply site.yaml --prune",
+		Example: "  redoubt site apply site.yaml --check\n  redoubt site apply site.yaml --dry-run\n  redoubt site apply site.yaml --prune",
 		RunE:    a.runE(s.run),
 	}
 	f := c.Flags()
 	f.BoolVar(&s.dryRun, "dry-run", false, "only print the differences")
+	f.BoolVar(&s.check, "check", false, "only look for errors in the file; this needs no site, and reads no secrets")
 	f.BoolVar(&s.options.Prune, "prune", false, `also remove what the file's sections do not list; the file must end with the line "..."`)
 	f.BoolVar(&s.options.Shorten, "shorten", false, "also apply settings that shorten the retention of existing groups")
+	c.MarkFlagsMutuallyExclusive("check", "dry-run")
 	return c
 }
 
@@ -98,7 +102,7 @@ type appliedSetting struct {
 	Request string              `json:"request,omitempty"`
 	Message string              `json:"message,omitempty"`
 
-	Consequences []string `json:"consequences,omitempty"` // in a dry run
+	Consequences []string `json:"consequences,omitempty"`
 }
 
 type appliedFile struct {
@@ -114,6 +118,11 @@ func (s *siteApply) run(c *cobra.Command, args []string) error {
 	if err := s.read(c, args[0]); err != nil {
 		return err
 	}
+	if s.check {
+		return s.show(map[string]bool{"valid": true, "changed": false}, func(w io.Writer) {
+			fmt.Fprintln(w, "the file is valid; its secrets were not read, and it was not compared with a site")
+		})
+	}
 	client, err := s.connect()
 	if err != nil {
 		return err
@@ -124,15 +133,15 @@ func (s *siteApply) run(c *cobra.Command, args []string) error {
 		return err
 	}
 	out := s.preview(steps)
-	var failure error
-	if s.dryRun {
-		for i, step := range steps {
-			for _, loss := range s.stepConsequences(c.Context(), step) {
-				out.Settings[i].Consequences = append(out.Settings[i].Consequences, loss.Text)
-			}
+	consequences := notices(s.removals(steps)...)
+	for i, step := range steps {
+		for _, loss := range s.stepConsequences(c.Context(), step) {
+			consequences, out.Settings[i].Consequences = append(consequences, loss), append(out.Settings[i].Consequences, loss.Text)
 		}
-	} else {
-		if err := s.confirmSteps(c.Context(), steps, s.removals(steps)); err != nil {
+	}
+	var failure error
+	if !s.dryRun {
+		if err := s.confirm(c.Context(), consequences); err != nil { // It asks once for all steps, so that a refusal changes nothing.
 			return err
 		}
 		s.asked = true
@@ -167,13 +176,19 @@ func (s *siteApply) read(c *cobra.Command, name string) (err error) {
 	if err != nil {
 		return &redoubt.Error{Op: "read the site file", Err: err}
 	}
-	s.file, err = sitesettings.Parse(text, sitesettings.Secrets{Env: os.Getenv, File: func(secret string) (string, error) {
-		if !filepath.IsAbs(secret) {
-			secret = filepath.Dir(name) + "/" + secret // filepath.Join could return "-".
-		}
-		return readTextFile(c, secret)
-	}})
-	if err == nil && s.options.Prune && !s.file.Complete {
+	var complete bool
+	if s.check {
+		complete, err = sitesettings.Check(text)
+	} else {
+		s.file, err = sitesettings.Parse(text, sitesettings.Secrets{Env: os.Getenv, File: func(secret string) (string, error) {
+			if !filepath.IsAbs(secret) {
+				secret = filepath.Dir(name) + "/" + secret // filepath.Join could return "-".
+			}
+			return readTextFile(c, secret)
+		}})
+		complete = err == nil && s.file.Complete
+	}
+	if err == nil && s.options.Prune && !complete {
 		err = config.Faults{{Line: 1 + strings.Count(strings.TrimSpace(string(text)), "\n"), Column: 1, Message: `--prune needs a file that ends with the line "...", so that a truncated one removes nothing`,
 			Hint: "if the file is complete, add that line"}}
 	}
@@ -214,6 +229,9 @@ func (s *siteApply) compare(ctx context.Context, client *admin.Client) ([]sitese
 		return nil, nil, s.refuse(redoubt.NewRemoteError(faults.Error(), first))
 	}
 	pending, err := client.ListRequests(ctx, &adminv1.ListRequestsRequest{})
+	if site.Outdated() && len(pending.GetRequests()) > 0 {
+		s.warn([]string{"the node has an older version of Redoubt, so requests that contradict the file are not cancelled; to see them, run redoubt request list"})
+	}
 	return steps, pending.GetRequests(), err
 }
 
@@ -226,6 +244,8 @@ func (s *siteApply) preview(steps []sitesettings.Step) appliedFile {
 			r.Result, r.Message = resultDeferred, step.Err.Error()
 		} else if step.Action == sitesettings.None {
 			r.Result = resultUnchanged
+		} else if step.Waiting != nil {
+			r.Result, r.Request, r.Message = resultWaiting, step.Waiting.Id, describeHeld(step.Waiting)
 		}
 		out.Changed = out.Changed || s.dryRun && r.Result == resultPlanned
 		out.Settings, out.Warnings = append(out.Settings, r), append(out.Warnings, stepWarnings(step, step.Warnings)...)
@@ -236,32 +256,22 @@ func (s *siteApply) preview(steps []sitesettings.Step) appliedFile {
 	return out
 }
 
-// removals lists the settings that --prune removes, so that a terminal shows them first.
+// removals lists the settings that --prune removes and the requests to cancel, so that a terminal shows them first.
 func (s *siteApply) removals(steps []sitesettings.Step) (texts []string) {
 	for _, step := range steps {
-		if step.Action == sitesettings.Remove && !step.Deferred {
+		if step.Action == sitesettings.Remove && !step.Deferred && step.Waiting == nil {
 			texts = append(texts, "this removes the setting: "+step.Setting)
+		} else if step.Action == sitesettings.Cancel {
+			texts = append(texts, "this cancels "+step.Setting+", which contradicts the file: "+step.Value)
 		}
 	}
 	return texts
 }
 
-// confirmSteps asks once about the consequences of all steps, so that a refusal changes nothing.
-// A terminal also shows the remarks.
-func (a *app) confirmSteps(ctx context.Context, steps []sitesettings.Step, remarks []string) error {
-	if a.consent.yes {
-		return nil
-	}
-	list := notices(remarks...)
-	for _, step := range steps {
-		list = append(list, a.stepConsequences(ctx, step)...)
-	}
-	return a.confirm(ctx, list)
-}
-
 // stepConsequences asks the daemon what a step would destroy.
 func (a *app) stepConsequences(ctx context.Context, step sitesettings.Step) []*adminv1.Consequence {
-	if step.Call == nil || step.Action == sitesettings.None || step.Err != nil {
+	makesCall := step.Action != sitesettings.None && step.Err == nil && step.Waiting == nil
+	if step.Call == nil || !makesCall {
 		return nil
 	}
 	r, _ := a.previewCall(ctx, step.Call) // The step may need an earlier one. The daemon checks it again when it is applied.
@@ -277,11 +287,14 @@ func (s *siteApply) apply(ctx context.Context, steps []sitesettings.Step, pendin
 	var notInForce []string
 	for i, step := range steps {
 		r := &out.Settings[i]
+		if r.Result == resultWaiting {
+			notInForce = append(notInForce, step.Setting)
+		}
 		if r.Result != resultPlanned {
 			continue
 		}
 		if failure != nil {
-			r.Result = resultSkipped
+			r.Result, r.Consequences = resultSkipped, nil
 			continue
 		}
 		if err := step.Blocked(notInForce); err != nil {
@@ -293,7 +306,7 @@ func (s *siteApply) apply(ctx context.Context, steps []sitesettings.Step, pendin
 		case needsApproval:
 			r.Result, r.Request, r.Message = resultWaiting, waiting.Request, errtext.Describe(waiting.Err)+"; "+redoubt.Hint(err)
 		case err != nil:
-			step.Err, r.Result, r.Message = err, resultFailed, errtext.Describe(err)
+			step.Err, r.Result, r.Message, r.Consequences = err, resultFailed, errtext.Describe(err), nil
 			hint := "nothing was changed"
 			if out.Changed {
 				hint = "the output shows which changes were made before; fix the problem, and repeat the command"
@@ -309,7 +322,7 @@ func (s *siteApply) apply(ctx context.Context, steps []sitesettings.Step, pendin
 			notInForce = append(notInForce, step.Setting)
 		}
 		repeated := slices.ContainsFunc(pending, func(old *adminv1.HeldRequest) bool { return old.Id == r.Request })
-		storedAnyway := held != nil && held.Method == acceptPolicy // Only the shorter retention waits.
+		storedAnyway := held != nil && held.Method == acceptPolicy // Only the weaker protection waits.
 		out.Changed, out.Warnings = out.Changed || !repeated || storedAnyway, append(out.Warnings, warnings...)
 	}
 	return failure
@@ -317,29 +330,26 @@ func (s *siteApply) apply(ctx context.Context, steps []sitesettings.Step, pendin
 
 const acceptPolicy = "AcceptPolicy"
 
-// undoingRequests are the calls whose requests run by themselves, and change a setting of a site file.
-var undoingRequests = []string{"SetRetention", "SetLockSettings", "SetAlertTiming", "DeleteAlertChannel", "RemoveArchive", "UnlockRetention"}
-
-// addRequests reports the pending requests that no step has made. A policy is stored at once, so
-// a later run has no step for the shorter retention that still waits.
+// addRequests reports the requests about policies that no step has made. A policy is stored at once,
+// so a later run has no step for the weaker protection that still waits.
 func (s *siteApply) addRequests(ctx context.Context, out *appliedFile) {
+	if s.file.Policies == nil && s.file.Labels == nil {
+		return
+	}
 	all, err := query(ctx, s.app, s.timeout, (*admin.Client).ListRequests, &adminv1.ListRequestsRequest{})
 	if err != nil {
 		out.Warnings = append(out.Warnings, "cannot list the pending requests: "+errtext.Describe(err))
 	}
 	for _, r := range all.GetRequests() {
-		switch {
-		case slices.ContainsFunc(out.Settings, func(x appliedSetting) bool { return x.Request == r.Id }):
-		case r.Method == acceptPolicy && (s.file.Policies != nil || s.file.Labels != nil):
-			out.Settings = append(out.Settings, appliedSetting{Setting: "retention from policies", Action: sitesettings.Change, Result: resultWaiting, Request: r.Id, Message: describeHeld(r)})
-		case slices.Contains(undoingRequests, r.Method):
-			out.Warnings = append(out.Warnings, fmt.Sprintf("request %s to %s is pending; if the file does not ask for that, run redoubt request cancel %[1]s", r.Id, r.Summary))
+		reported := slices.ContainsFunc(out.Settings, func(x appliedSetting) bool { return x.Request == r.Id })
+		if r.Method == acceptPolicy && !reported {
+			out.Settings = append(out.Settings, appliedSetting{Setting: "protection from policies", Action: sitesettings.Change, Result: resultWaiting, Request: r.Id, Message: describeHeld(r)})
 		}
 	}
 }
 
 func describeHeld(r *adminv1.HeldRequest) string {
-	return fmt.Sprintf("request %s to %s runs by itself; to see when, run redoubt request show %[1]s", r.Id, r.Summary)
+	return fmt.Sprintf("request %s to %s runs by itself; to see what it waits for, run redoubt request show %[1]s", r.Id, r.Summary)
 }
 
 // runStep applies a step. It returns the request in which a part of it waits for the delay, if there is one.
@@ -352,6 +362,9 @@ func (a *app) runStep(ctx context.Context, s sitesettings.Step) (held *adminv1.H
 	}
 	if r, ok := response.(interface{ GetHeld() *adminv1.HeldRequest }); ok {
 		held = r.GetHeld()
+	}
+	if held.GetMethod() == "DeleteAlertChannel" && s.Action != sitesettings.Remove {
+		held = nil // The channel is in force, and a warning says that only the removal of its predecessor waits.
 	}
 	return held, warnings, err
 }

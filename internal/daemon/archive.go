@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/archive/archiver"
 	"github.com/redoubt-dr/redoubt/internal/archive/sitesettings"
 	"github.com/redoubt-dr/redoubt/internal/monitor/events"
+	"github.com/redoubt-dr/redoubt/internal/vcenter"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/target"
 )
@@ -30,5 +31,7 @@ func (t *targetRole) newArchiver(n *node) *archiver.Archiver {
 
 func (t *targetRole) settingsReader() *sitesettings.Reader {
 	return &sitesettings.Reader{Catalog: t.node.Catalog, Policies: t.policies, Recovery: t.keys.Recovery, Mappings: dispatch.ExportMappings,
-		Archive: func() (*adminv1.SetArchiveRequest, error) { return t.archiver.Export() }} // The archiver is created later.
+		Shares:  func(withSecrets bool) ([]*adminv1.ShareDiskRequest, error) { return t.shares.Export(withSecrets) },
+		VCenter: func(withPassword bool) (vcenter.Connection, error) { return t.guests.Export(withPassword) },
+		Archive: func() (*adminv1.SetArchiveRequest, error) { return t.archiver.Export() }} // These three may be created later.
 }

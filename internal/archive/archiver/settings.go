@@ -222,7 +222,7 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 	}
 	if besideOther {
 		out.Warnings = append(out.Warnings, "this URL already has an archive of another recovery key, and the site has started a separate one; "+
-			"to continue the existing archive instead, repeat the command with --key and that recovery key")
+			"to continue the existing archive instead, run `"+s.setupCommand()+" --key FILE` with that recovery key")
 	}
 	if strings.HasPrefix(s.URL, "http://") {
 		out.Warnings = append(out.Warnings, "the URL does not use TLS, so the server's answers about Object Lock can be forged; the data is encrypted in any case")
@@ -231,6 +231,24 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 		out.Warnings = append(out.Warnings, "the credentials have a session token, so archiving fails when they expire")
 	}
 	return out, nil
+}
+
+// setupCommand returns the command that sets up this archive, for a hint that any front end may show.
+func (s *settings) setupCommand() string {
+	command := "redoubt archive setup --bucket " + s.URL
+	if !archive.IsFolder(s.URL) {
+		command += " --credentials FILE"
+	}
+	if len(s.CA) > 0 {
+		command += " --ca FILE"
+	}
+	if s.Region != "" {
+		command += " --region " + s.Region
+	}
+	if s.Addressing != "" {
+		command += " --addressing " + s.Addressing
+	}
+	return command
 }
 
 // credentials returns those of the request, or the stored ones if it keeps them. Whoever may change
@@ -253,6 +271,12 @@ func (a *Archiver) credentials(old, next *settings, r *adminv1.SetArchiveRequest
 		return x.Credentials, err
 	}
 	return archive.Credentials{}, &redoubt.Error{Op: "set up the archive", Err: fmt.Errorf("%s: %w", problem, redoubt.ErrInvalid), Hint: "enter both the access key and the secret key"}
+}
+
+// CheckLimits fails if a value of the request is out of range. It needs no site.
+func CheckLimits(r *adminv1.SetArchiveRequest) error {
+	_, err := changed(settings{}, r)
+	return err
 }
 
 // changed returns the settings that a request asks for, without ID and secrets.

@@ -10,6 +10,7 @@ import (
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/archive"
+	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -28,6 +29,11 @@ type fileText struct {
 	Groups   []groupText       `yaml:"groups"`
 	Locks    locksText         `yaml:"locks"`
 	Archive  *archiveText      `yaml:"archive"`
+
+	Events     *eventsText    `yaml:"events"`
+	VCenter    *vcenterText   `yaml:"vcenter"`
+	Shares     []shareText    `yaml:"shares"`
+	Safeguards safeguardsText `yaml:"safeguards"`
 }
 
 type alertsText struct {
@@ -94,6 +100,35 @@ type archiveText struct {
 	Rate         *config.Size `yaml:"rate"`
 }
 
+type eventsText struct {
+	Forward string `yaml:"forward"`
+}
+
+type vcenterText struct {
+	Address                string       `yaml:"address"`
+	User                   string       `yaml:"user"`
+	Password               *config.Tree `yaml:"password"`
+	Fingerprint            string       `yaml:"fingerprint"`
+	CA                     *config.Tree `yaml:"ca"`
+	AllowMissingPrivileges bool         `yaml:"allow_missing_privileges"`
+}
+
+type shareText struct {
+	Group        string       `yaml:"group"`
+	Disk         string       `yaml:"disk"`
+	Test         bool         `yaml:"test"`
+	Initiators   []string     `yaml:"initiators"`
+	Secret       *config.Tree `yaml:"secret"`
+	NoChap       bool         `yaml:"no_chap"`
+	WriteThrough bool         `yaml:"write_through"`
+	Portals      []string     `yaml:"portals"`
+}
+
+type safeguardsText struct {
+	Delay     *span    `yaml:"delay"`
+	Approvers []string `yaml:"approvers"`
+}
+
 // A span is a duration that is written with days.
 type span time.Duration
 
@@ -141,7 +176,46 @@ func (s *Site) Export() ([]byte, error) {
 		}
 		f.Groups = append(f.Groups, g)
 	}
+	s.exportAccess(&f)
 	return fmt.Appendf(nil, "%s%s%s\n", fileHeader, config.TreeOf(f).YAML(), endMarker), cmp.Or(badPolicy, badPlan)
+}
+
+// exportAccess adds the sections that say who reaches the site, and whom it reaches. It leaves out
+// what the node has not reported.
+func (s *Site) exportAccess(f *fileText) {
+	f.Safeguards = safeguardsText{(*span)(s.Safeguards.Delay), append([]string{}, s.Safeguards.Approvers...)}
+	if s.Forwarding != nil {
+		f.Events = &eventsText{}
+		if *s.Forwarding != events.Off {
+			f.Events.Forward = *s.Forwarding
+		}
+	}
+	if s.VCenter != nil {
+		f.VCenter = new(s.VCenter.text())
+		if s.VCenter.Address != "" {
+			f.VCenter.Password = secretFile("vcenter.password")
+		}
+	}
+	if s.Shares != nil {
+		f.Shares = []shareText{}
+	}
+	for _, q := range s.Shares {
+		t := shareTextOf(q)
+		if !q.NoChap {
+			t.Secret = secretFile(strings.NewReplacer(" of ", ".", " ", "-", "/", ".").Replace(shareSetting(q)))
+		}
+		f.Shares = append(f.Shares, t)
+	}
+}
+
+// text leaves out the password.
+func (v *VCenter) text() vcenterText {
+	return vcenterText{Address: v.Address, User: v.User, Fingerprint: v.Fingerprint, CA: plainText(strings.TrimSpace(v.CA))}
+}
+
+// shareTextOf leaves out the secret.
+func shareTextOf(q *adminv1.ShareDiskRequest) shareText {
+	return shareText{Group: q.GetGroup(), Disk: q.GetDisk(), Test: q.GetTest(), Initiators: q.GetInitiators(), NoChap: q.GetNoChap(), WriteThrough: q.GetWriteThrough(), Portals: q.GetPortals()}
 }
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -23,6 +23,8 @@ func secretOf(name string) string {
 		return ""
 	case strings.HasSuffix(name, ".key"):
 		return "whsec_hunter2" + strings.Repeat("A", 25)
+	case strings.HasSuffix(name, ".chap"), strings.Contains(name, "share."):
+		return "hunter2hunter2"
 	case strings.HasSuffix(name, "url"), strings.HasSuffix(name, "WEBHOOK"):
 		return "https://chat.example.org/hunter2"
 	}
@@ -83,7 +85,7 @@ func TestTheExampleMeansTheSameAsEditorsSaveIt(t *testing.T) {
 		t.Errorf("the export has a secret:\n%s", want)
 	}
 	crlf := strings.ReplaceAll(text, "\n", "\r\n")
-	for _, variant := range []string{crlf, "\ufeff" + crlf, "---\n" + text + "\n# the end", strings.TrimSpace(text), strings.ReplaceAll(text, "\n", " # why\n"), want} {
+	for _, variant := range []string{crlf, strings.ReplaceAll(text, "\n", "\r"), "\ufeff" + crlf, "---\n" + text + "\n# the end", strings.TrimSpace(text), strings.ReplaceAll(text, "\n", " # why\n"), want} {
 		if f := mustParse(t, variant); export(t, f) != want || !f.Complete {
 			t.Errorf("complete: %v; got\n%s\nwant\n%s", f.Complete, export(t, f), want)
 		}
@@ -132,6 +134,14 @@ func TestAFaultNamesItsLine(t *testing.T) {
 		{"max: 180d", "interval: 2h", "", "locks.interval"},
 		{"https://s3.", "https://me:hunter2@s3.", "", "must not contain credentials"},
 		{"\nversion: 1", "\nversion: 2\nnovelty: 1", "version: 2", "upgrade"},
+		{"delay: 14d", "delay: 91d", "", "between 0s and 90d"},
+		{"[alice, bob, keeper/carol]", "[alice]", "", "2 to 20 approvers"},
+		{"keeper/carol", "viewer/carol", "", "operator or a keeper"},
+		{"keeper/carol", "keeper/Bob", "", "twice"},
+		{"tcp://syslog", "http://me:hunter2@syslog", "", "not a syslog address"},
+		{"{file: secrets/vcenter.password}", "hunter2", "", "{file: PATH}"},
+		{"{file: secrets/db.chap}", "hunter2", "", "{file: PATH}"},
+		{"[192.0.2.10]", "[nowhere]", "group: db", "cannot use the portal"},
 		{"rpo: 30s", "rpo: *nothing", "", "no anchor"},
 		{"verify: {every: 7d}", "verify: *production # itself", "", "no anchor"},
 		{"\nlocks:\n  max: 180d", "\nlocks: # lost", "locks: #", "found nothing"},
@@ -170,6 +180,28 @@ func TestOversizedFilesAreRefused(t *testing.T) {
 	} {
 		if _, err := parse(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.60q: got %v, want %q", text, err, want)
+		}
+	}
+}
+
+func TestCheckNeedsNoSiteAndNoSecrets(t *testing.T) {
+	text := example(t)
+	for _, valid := range []string{text, export(t, mustParse(t, text)),
+		"version: 1\nalerts: {channels: [{name: a, webhook: {file: u}, key: {env: K}, ca: {file: c}}, {name: b, heartbeat: {file: u}}]}\n..."} {
+		if complete, err := Check([]byte(valid)); err != nil || !complete {
+			t.Errorf("complete: %v, error: %v, in:\n%s", complete, err, valid)
+		}
+	}
+	for _, c := range []struct{ old, new, want string }{
+		{"rpo: 30s", "rpo: soon", "policies[0].rpo"},
+		{"{env: CHAT_WEBHOOK}", "hunter2", "{env: NAME}"},
+		{"format: slack", "format: irc", "not a webhook format"},
+		{"lock: 14d", "lock: 181d", "locks.max"},
+		{"rate: 20MiB", "rate: 20KiB", "rate is out of range"},
+		{"links:\n", "links:\n  - {name: twin, limit: 1MiB, labels: {site: berlin}}\n", "the same hosts"},
+	} {
+		if _, err := Check([]byte(strings.Replace(text, c.old, c.new, 1))); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%q: got %v, want %q", c.new, err, c.want)
 		}
 	}
 }

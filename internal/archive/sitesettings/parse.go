@@ -48,15 +48,17 @@ type Secrets struct {
 	Env  func(name string) string
 }
 
-var endsWithMarker = regexp.MustCompile(`\n\.\.\.(\s+#[^\n]*)*\s*$`)
+var endsWithMarker = regexp.MustCompile(`[\r\n]\.\.\.(\s+#[^\r\n]*)*\s*$`)
 
-// Parse reads a site file and its secrets, and checks all that can be checked without a site. The
+// Parse reads a site file and its secrets, and checks each entry on its own. The
 // error is of type config.Faults, and quotes no secret.
-func Parse(b []byte, secrets Secrets) (*File, error) {
+func Parse(b []byte, secrets Secrets) (*File, error) { return parseWith(b, &parser{secrets: secrets}) }
+
+func parseWith(b []byte, p *parser) (*File, error) {
 	if len(b) > MaxFile {
 		return nil, config.Faults{{Message: "the file is larger than " + config.Size(MaxFile).String()}}
 	}
-	p := &parser{secrets: secrets, file: File{keys: map[string]string{}, Complete: endsWithMarker.Match(b)}}
+	p.file = File{keys: map[string]string{}, Complete: endsWithMarker.Match(b)}
 	places, err := config.DecodeWithAnchors(b, &p.text, p.read)
 	if err != nil {
 		if p.text.Version > fileVersion { // The other faults may only be keys of that version.
@@ -70,7 +72,7 @@ func Parse(b []byte, secrets Secrets) (*File, error) {
 
 // Line returns the line of a step's setting, or 0 if the file does not have it.
 func (f *File) Line(s Step) int {
-	if key, ok := f.keys[s.Setting]; ok {
+	if key, ok := f.keys[cmp.Or(s.Contradicts, s.Setting)]; ok {
 		return f.places.Locate(config.Fault{Key: key}).Line
 	}
 	return 0
@@ -100,6 +102,7 @@ func causeOf(err error) string {
 type parser struct {
 	text    fileText
 	secrets Secrets
+	offline bool // for Check
 	file    File
 	config.Faults
 }
@@ -119,6 +122,13 @@ func (p *parser) read() config.Faults {
 	p.groups()
 	p.locks()
 	p.archive()
+	p.events()
+	p.vcenter()
+	p.shares()
+	p.safeguards()
+	if p.offline {
+		p.limits()
+	}
 	return p.Faults
 }
 
@@ -233,14 +243,25 @@ var flagsAsKeys = strings.NewReplacer("--password-file FILE", "password: {file: 
 
 const referenceHint = "write {file: PATH} or {env: NAME}"
 
+// isReference reports whether t names a file or a variable.
+func isReference(t *config.Tree) bool {
+	if t == nil || len(t.Keys) != 1 {
+		return false
+	}
+	name := t.Items[0].Text
+	return slices.Contains([]string{"file", "env"}, t.Keys[0]) && name != "" && !strings.Contains(name, "://")
+}
+
 // secret returns what a reference refers to, or "" if there is none.
 func (p *parser) secret(key string, t *config.Tree) (value string) {
-	if t == nil {
+	switch {
+	case t == nil:
 		return ""
-	}
-	if len(t.Keys) != 1 || t.Items[0].Text == "" || strings.Contains(t.Items[0].Text, "://") {
+	case !isReference(t):
 		p.Add(key, "must name the file or environment variable that holds the value", referenceHint)
 		return ""
+	case p.offline:
+		return standIn(key)
 	}
 	switch name := t.Items[0].Text; t.Keys[0] {
 	case "file":
@@ -256,8 +277,6 @@ func (p *parser) secret(key string, t *config.Tree) (value string) {
 		if value = strings.Trim(p.secrets.Env(name), "\r\n"); value == "" {
 			p.Add(key, fmt.Sprintf("the environment variable %q is empty or not set", name), "sudo passes it on only with --preserve-env=NAME")
 		}
-	default:
-		p.Add(key, "must name the file or environment variable that holds the value", referenceHint)
 	}
 	return value
 }

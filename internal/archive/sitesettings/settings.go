@@ -14,15 +14,18 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/monitor/alert"
+	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
+	"github.com/redoubt-dr/redoubt/internal/vcenter"
 	"github.com/redoubt-dr/redoubt/link"
 	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/policy/store"
 )
 
 const (
-	format    = 1
-	sealLabel = "alert channels"
+	format      = 1
+	sealLabel   = "alert channels"
+	accessLabel = "shares and vcenter"
 )
 
 // Settings are those of one site. A field that is nil says nothing, whereas an empty one says that
@@ -41,7 +44,7 @@ type Settings struct {
 	LockGrace    *time.Duration           `json:"lock_grace"`
 	LockInterval *time.Duration           `json:"lock_interval"`
 
-	Channels     Channels                          `json:"channels"`
+	Channels     Sealed                            `json:"channels"`
 	OpenChannels []*adminv1.PutAlertChannelRequest `json:"-"` // with secrets, except in a Site
 	AlertHold    *time.Duration                    `json:"alert_hold"`
 	AlertRepeat  *time.Duration                    `json:"alert_repeat"`
@@ -51,7 +54,33 @@ type Settings struct {
 	GroupMappings map[string]map[string]string `json:"group_mappings"`
 	Archive       *Archive                     `json:"archive"`
 
-	Safeguards requests.Settings `json:"safeguards"`
+	Safeguards Safeguards `json:"safeguards"`
+	Forwarding *string    `json:"forwarding"` // the destination of events; "" or events.Off if there is none
+
+	Access              // with secrets, except in a Site; the archive has only SealedAccess
+	SealedAccess Sealed `json:"access"`
+}
+
+// Safeguards are the delay of deletions and the approvers.
+type Safeguards struct {
+	Delay     *time.Duration `json:"delay"`
+	Approvers []string       `json:"approvers,omitempty"` // ROLE/NAME, sorted
+}
+
+// Access has the settings that give others access to disks, or the site access to VMs. They are
+// sealed as a whole, so that no one who can write to the archive can send a password elsewhere.
+type Access struct {
+	Shares  []*adminv1.ShareDiskRequest `json:"shares"`
+	VCenter *VCenter                    `json:"vcenter"`
+}
+
+// VCenter is the connection to vCenter. Without an address, the site has none.
+type VCenter struct {
+	vcenter.Connection
+
+	// These come only from a site file.
+	allowMissingPrivileges bool
+	unreadable             error // why the password cannot be read, which matters only to root on a node
 }
 
 // Archive has the settings of the archive. Without a URL, the site has none.
@@ -68,9 +97,9 @@ type Archive struct {
 	Credentials archive.Credentials `json:"-"` // only from a site file
 }
 
-// Channels are the alert channels, encrypted for the recovery key. The archive's key is not enough
-// for their secrets, because an operator can choose that key and the bucket.
-type Channels struct {
+// Sealed are settings with secrets, encrypted for the recovery key. The archive's key is not enough
+// for them, because an operator can choose that key and the bucket.
+type Sealed struct {
 	Count    int    `json:"count"`
 	Recovery string `json:"recovery"` // the key's fingerprint
 	Key      []byte `json:"key"`
@@ -84,13 +113,13 @@ type Reader struct {
 	Recovery func() (secret.Recipient, error)
 	Mappings func(*catalog.Catalog) (map[string]map[string]string, error) // by group, and that of all VMs under ""
 	Archive  func() (*adminv1.SetArchiveRequest, error)                   // nil if there is none
+	Shares   func(withSecrets bool) ([]*adminv1.ShareDiskRequest, error)
+	VCenter  func(withPassword bool) (vcenter.Connection, error)
 
-	mu     sync.Mutex
-	plain  string
-	sealed Channels
+	channels, access sealer
 }
 
-// Public returns the settings without the channels.
+// Public returns the settings without the channels, and without secrets.
 func (r *Reader) Public() (*Settings, error) {
 	c := r.Catalog()
 	policies, labels, badPolicies := r.Policies.Export()
@@ -99,12 +128,15 @@ func (r *Reader) Public() (*Settings, error) {
 	links, badLinks := link.Limits(c)
 	mappings, badMappings := r.Mappings(c)
 	a, badArchive := r.Archive()
-	if err := cmp.Or(badPolicies, badAlerts, badSafeguards, badLinks, badMappings, badArchive); err != nil {
+	forwarding, badForwarding := events.GetForwarding(c)
+	access, badAccess := r.readAccess(false)
+	if err := cmp.Or(badPolicies, badAlerts, badSafeguards, badLinks, badMappings, badArchive, badForwarding, badAccess); err != nil {
 		return nil, err
 	}
 	locks := c.LockSettings()
 	s := &Settings{Format: format, Site: c.Cluster(), Policies: policies, Labels: labels, Retention: map[string]string{}, Locks: map[string]time.Duration{},
-		LockMax: &locks.Max, LockGrace: &locks.Grace, LockInterval: &locks.Interval, AlertHold: &hold, AlertRepeat: &repeat, Safeguards: safeguards,
+		LockMax: &locks.Max, LockGrace: &locks.Grace, LockInterval: &locks.Interval, AlertHold: &hold, AlertRepeat: &repeat,
+		Safeguards: Safeguards{&safeguards.Delay, safeguards.Approvers}, Forwarding: &forwarding.To, Access: access,
 		Links: append([]link.Limit{}, links...), Mapping: mappings[""], GroupMappings: mappings, Archive: &Archive{}}
 	delete(mappings, "")
 	if a != nil {
@@ -125,34 +157,58 @@ func (r *Reader) Public() (*Settings, error) {
 	return s, nil
 }
 
+func (r *Reader) readAccess(withSecrets bool) (Access, error) {
+	shares, badShares := r.Shares(withSecrets)
+	connection, badVCenter := r.VCenter(withSecrets)
+	return Access{shares, &VCenter{Connection: connection}}, cmp.Or(badShares, badVCenter)
+}
+
 // Read returns the Settings for the archive, as JSON. The result changes only if the settings or the recovery key do.
 func (r *Reader) Read() (json.RawMessage, error) {
 	s, unreadable := r.Public()
 	channels, _, _, badAlerts := alert.Export(r.Catalog())
-	plain, err := json.Marshal(channels)
-	if err := cmp.Or(unreadable, badAlerts, err); err != nil {
+	access, badAccess := r.readAccess(true)
+	err := cmp.Or(unreadable, badAlerts, badAccess)
+	if err != nil {
 		return nil, err
 	}
-	if len(channels) > 0 {
-		if s.Channels, err = r.seal(plain, len(channels)); err != nil {
-			return nil, err
-		}
+	if s.Channels, err = r.channels.seal(channels, len(channels), sealLabel, r.Recovery); err != nil {
+		return nil, err
 	}
+	count := len(access.Shares)
+	if access.VCenter.Address != "" {
+		count++
+	}
+	if s.SealedAccess, err = r.access.seal(access, count, accessLabel, r.Recovery); err != nil {
+		return nil, err
+	}
+	s.Access = Access{}
 	return json.Marshal(s)
 }
 
-// seal reuses its last result, because encrypting the same channels again would look like a change.
-func (r *Reader) seal(plain []byte, count int) (Channels, error) {
-	recipient, err := r.Recovery()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if err != nil || r.plain == string(plain) && r.sealed.Recovery == recipient.Fingerprint() {
-		return r.sealed, err
+// A sealer reuses its last result, because encrypting the same settings again would look like a change.
+type sealer struct {
+	mu     sync.Mutex
+	plain  string
+	sealed Sealed
+}
+
+// seal encrypts v, which has count settings.
+func (s *sealer) seal(v any, count int, label string, recovery func() (secret.Recipient, error)) (Sealed, error) {
+	plain, err := json.Marshal(v)
+	if err != nil || count == 0 {
+		return Sealed{}, err
+	}
+	recipient, err := recovery()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err != nil || s.plain == string(plain) && s.sealed.Recovery == recipient.Fingerprint() {
+		return s.sealed, err
 	}
 	key := secret.NewKey()
 	wrapped, err := recipient.Wrap(key)
 	if err == nil {
-		r.plain, r.sealed = string(plain), Channels{count, recipient.Fingerprint(), wrapped, key.Seal(plain, sealLabel)}
+		s.plain, s.sealed = string(plain), Sealed{count, recipient.Fingerprint(), wrapped, key.Seal(plain, label)}
 	}
-	return r.sealed, err
+	return s.sealed, err
 }

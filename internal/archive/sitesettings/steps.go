@@ -25,6 +25,10 @@ const (
 	settingGroupMapping = "VM mappings of "
 	settingRetention    = "retention of "
 	settingLock         = "lock of "
+	settingForwarding   = "event forwarding"
+	settingVCenter      = "vCenter"
+	settingDelay        = "delay of deletions"
+	settingSafeguards   = "safeguards"
 )
 
 // An Action is what a step does to a setting.
@@ -36,6 +40,7 @@ const (
 	Add    Action = "add"
 	Change Action = "change"
 	Remove Action = "remove"
+	Cancel Action = "cancel" // of a pending request
 )
 
 // A Step gives a site one setting. Its texts contain no secrets.
@@ -54,6 +59,13 @@ type Step struct {
 	Call proto.Message
 	// Accepted says that Apply accepts those consequences, because Options.Shorten does.
 	Accepted bool
+
+	// Contradicts is the setting whose pending request a Cancel step ends.
+	Contradicts string
+	// Waiting is the pending request that already asks for the change, and runs by itself. Do not apply the step then.
+	Waiting *adminv1.HeldRequest
+
+	withSecrets *adminv1.CheckSettingRequest // has the call of Apply, if a request would not store that
 }
 
 // Blocked returns an error if the step needs one of the settings that are not in force yet.
@@ -90,6 +102,7 @@ func (s *Settings) Steps(ctx context.Context, site *Site, o Options) []Step {
 	p.archive(ctx) // It is first because only the attempt shows whether the bucket works.
 	p.channels(ctx)
 	p.timing()
+	p.forwarding()
 	p.lockSettings()
 	p.labelsAndPolicies(ctx)
 	p.plans(ctx)
@@ -97,6 +110,9 @@ func (s *Settings) Steps(ctx context.Context, site *Site, o Options) []Step {
 	p.mappings(ctx)
 	p.retention(ctx)
 	p.locks(ctx)
+	p.shares(ctx)
+	p.vcenter(ctx)
+	p.safeguards(ctx) // They are last, so that new approvers need not approve the other steps.
 	return p.steps
 }
 

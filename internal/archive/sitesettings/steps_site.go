@@ -62,11 +62,11 @@ func (p *planner) archive(ctx context.Context) {
 		want.CA = []byte(cmp.Or(string(want.CA), string(has.CA)))
 	}
 	s := p.add(settingArchive, "", from, want.text(), call(c.SetArchive, q))
-	s.Value = strings.Join(s.Diff, "\n")
+	s.Value, s.withSecrets = strings.Join(s.Diff, "\n"), &adminv1.CheckSettingRequest{Archive: q}
 	if has.URL != "" && has.URL != want.URL {
 		s.Foreseen = abandoned
 	}
-	if check := (&adminv1.CheckSettingRequest{Archive: q}); !q.KeepCredentials {
+	if check := s.withSecrets; !q.KeepCredentials {
 		p.check(ctx, s, check)
 		if keys.AccessKey != "" {
 			p.compareSecrets(ctx, s, check)
@@ -101,8 +101,9 @@ func (p *planner) channels(ctx context.Context) {
 		shown, _ := alert.Describe(q)
 		s := p.add(settingChannel+q.Name, fmt.Sprintf("%s %s, level %s, hosts %s", shown.Kind, shown.Destination, shown.Level, shown.Hosts),
 			find(has, q.Name), channelTextOf(redacted, hide), call(c.PutAlertChannel, q))
-		if s.Err = err; q.Script == "" {
-			p.compareSecrets(ctx, s, &adminv1.CheckSettingRequest{Channel: q})
+		s.Err, s.withSecrets = err, &adminv1.CheckSettingRequest{Channel: q}
+		if q.Script == "" {
+			p.compareSecrets(ctx, s, s.withSecrets)
 		}
 		if s.Action != None && redacted.Key != "" && q.Key == "" && has[q.Name].Key == nil {
 			s.Warnings = append(s.Warnings, "it gets a signing key that is never shown; if the receiver checks signatures, set the channel's key")

@@ -161,5 +161,6 @@ func guardSetArchive(ctx context.Context, c *guardedCall) (connect.AnyResponse, 
 
 func guardShareDisk(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
 	q := c.request.(*adminv1.ShareDiskRequest)
-	return c.approved(ctx, requests.Request{Summary: fmt.Sprintf("let iSCSI initiators read and write disk %.100q of group %s", q.GetDisk(), q.GetGroup()), Repeat: true})
+	return c.approved(ctx, requests.Request{Summary: fmt.Sprintf("let iSCSI initiators read and write disk %.100q of group %s", q.GetDisk(), q.GetGroup()), Repeat: true,
+		Subject: map[string]string{"disk": q.GetDisk(), "test": fmt.Sprint(q.GetTest())}})
 }

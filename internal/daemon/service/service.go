@@ -206,7 +206,7 @@ func New(n Node, src Source, t *Target) *Service {
 
 		hostBookmarks: marks,
 		siteKeys:      &siteKeys{both},
-		siteSettings:  newSiteSettings(t),
+		siteSettings:  newSiteSettings(t, here.held),
 		configuration: &configuration{n},
 		reachability:  &h.reach,
 	}

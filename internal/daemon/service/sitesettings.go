@@ -17,6 +17,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/monitor/alert"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/policy/store"
 )
@@ -28,18 +29,23 @@ const maxWrongSecrets = 20
 // siteSettings answers the requests of "site export" and "site apply".
 type siteSettings struct {
 	target *Target
+	held   *heldRequests
 
 	mu           sync.Mutex
 	wrongSecrets map[[sha256.Size]byte]time.Time // when a request was first answered, by its digest
 }
 
-func newSiteSettings(t *Target) *siteSettings {
-	return &siteSettings{target: t, wrongSecrets: map[[sha256.Size]byte]time.Time{}}
+func newSiteSettings(t *Target, held *heldRequests) *siteSettings {
+	return &siteSettings{target: t, held: held, wrongSecrets: map[[sha256.Size]byte]time.Time{}}
 }
 
 // GetSiteSettings returns the site's settings without secrets.
 func (s *siteSettings) GetSiteSettings(ctx context.Context, _ *adminv1.GetSiteSettingsRequest) (*adminv1.GetSiteSettingsResponse, error) {
-	if err := s.target.Node.Barrier(ctx); err != nil {
+	if err := s.held.awaitSafeguards(ctx); err != nil {
+		return nil, err
+	}
+	pending, err := s.pending() // It is read first, so that a request that runs meanwhile is not missed.
+	if err != nil {
 		return nil, err
 	}
 	settings, err := s.target.Settings.Public()
@@ -47,7 +53,7 @@ func (s *siteSettings) GetSiteSettings(ctx context.Context, _ *adminv1.GetSiteSe
 		return nil, err
 	}
 	peer, _ := admin.PeerFrom(ctx)
-	out := &adminv1.GetSiteSettingsResponse{CallerRole: string(peer.Role)}
+	out := &adminv1.GetSiteSettingsResponse{CallerRole: string(peer.Role), Pending: pending}
 	if out.Channels, err = alert.ExportRedacted(s.target.Node.Catalog()); err != nil {
 		return nil, err
 	}
@@ -58,7 +64,29 @@ func (s *siteSettings) GetSiteSettings(ctx context.Context, _ *adminv1.GetSiteSe
 // CheckSetting fails if the site would refuse a setting, and reports whether its secrets differ.
 func (s *siteSettings) CheckSetting(ctx context.Context, r *adminv1.CheckSettingRequest) (*adminv1.CheckSettingResponse, error) {
 	effect.Note(ctx, false)
+	if r.GetVcenter() != nil { // Only those who may replace a secret can compare it.
+		if err := atNodeOnly(ctx, "check the connection to vCenter"); err != nil {
+			return nil, err
+		}
+	}
 	switch {
+	case r.GetPending() != "":
+		return s.compare(ctx, r, func() (bool, error) { return s.isOtherCall(r) })
+	case r.GetShare() != nil:
+		g, ok := s.target.Node.Catalog().Group(redoubt.GroupID(r.Share.GetGroup()))
+		if !ok {
+			return nil, noGroup(redoubt.GroupID(r.Share.GetGroup()))
+		}
+		return s.compare(ctx, r, func() (bool, error) { return s.target.Shares.SecretDiffers(g, r.Share) })
+	case r.GetVcenter() != nil:
+		stored, err := s.target.Guests.Export(true)
+		return &adminv1.CheckSettingResponse{SecretsDiffer: stored.Password != r.Vcenter.GetPassword()}, err
+	case r.GetSafeguards() != nil:
+		now, err := requests.GetSettings(s.target.Node.Catalog())
+		if err == nil {
+			_, err = s.held.wantedSafeguards(now, r.Safeguards)
+		}
+		return &adminv1.CheckSettingResponse{}, err
 	case r.GetChannel() != nil:
 		return s.compare(ctx, r, func() (bool, error) { return alert.SecretsDiffer(s.target.Node.Catalog(), r.Channel) })
 	case r.GetArchive() != nil:

@@ -15,7 +15,7 @@ import (
 
 func TestAnOperatorCanTryOnlyAFewSecrets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, operator, root := newSiteSettings(nil), admin.Peer{Role: pki.RoleOperator, Name: "a"}, admin.Peer{Local: true}
+		s, operator, root := newSiteSettings(nil, nil), admin.Peer{Role: pki.RoleOperator, Name: "a"}, admin.Peer{Local: true}
 		const right = -1
 		try := func(p admin.Peer, secret int, want error) {
 			t.Helper()

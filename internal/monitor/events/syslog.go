@@ -48,9 +48,17 @@ func GetForwarding(c *catalog.Catalog) (Forwarding, error) {
 	return f, err
 }
 
+// CheckDestination fails unless to is a syslog address or Off.
+func CheckDestination(to string) error {
+	if _, _, err := parseDestination(to); to != Off {
+		return err
+	}
+	return nil
+}
+
 // SetForwarding changes the destination. Events that the previous one has not received go to the new one.
 func SetForwarding(ctx context.Context, c Cluster, to string, fromStart bool) error {
-	if _, _, err := parseDestination(to); err != nil && to != Off {
+	if err := CheckDestination(to); err != nil {
 		return err
 	}
 	return c.Amend(ctx, func(cat *catalog.Catalog) (_ []catalog.Document, err error) {

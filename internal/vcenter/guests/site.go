@@ -98,7 +98,7 @@ func (s *Site) Settings() (*Settings, error) { return settingsTable.Get(s.Cluste
 // vcenter.Privileges, unless allowMissing is set.
 func (s *Site) Connect(ctx context.Context, c vcenter.Connection, allowMissing bool) (about vcenter.About, err error) {
 	const op = "connect to vCenter"
-	if c, err = canonical(c); err != nil {
+	if c, err = Canonical(c); err != nil {
 		return about, err
 	}
 	settings := Settings{Address: c.Address, User: c.User, Fingerprint: c.Fingerprint, CA: c.CA, Connected: time.Now().UTC()}
@@ -129,16 +129,25 @@ func (s *Site) Connect(ctx context.Context, c vcenter.Connection, allowMissing b
 
 // connectedWith reports whether c is the stored connection.
 func (s *Site) connectedWith(c vcenter.Connection) bool {
-	old, _ := s.Settings()
-	if old == nil {
-		return false
-	}
-	password, err := s.Keys.Open(old.Sealed, old.label())
-	return err == nil && c == vcenter.Connection{Address: old.Address, User: old.User, Password: string(password), Fingerprint: old.Fingerprint, CA: old.CA}
+	old, err := s.Export(true)
+	return err == nil && c == old
 }
 
-// canonical checks a connection, and returns it in the form in which it is stored.
-func canonical(c vcenter.Connection) (_ vcenter.Connection, err error) {
+// Export returns the stored connection, which is the zero value if there is none.
+func (s *Site) Export(withPassword bool) (c vcenter.Connection, _ error) {
+	stored, err := s.Settings()
+	if stored == nil {
+		return c, err
+	}
+	var password []byte
+	if withPassword {
+		password, err = s.Keys.Open(stored.Sealed, stored.label())
+	}
+	return vcenter.Connection{Address: stored.Address, User: stored.User, Password: string(password), Fingerprint: stored.Fingerprint, CA: stored.CA}, err
+}
+
+// Canonical checks a connection, and returns it in the form in which it is stored.
+func Canonical(c vcenter.Connection) (_ vcenter.Connection, err error) {
 	invalid := func(text string) error {
 		return &redoubt.Error{Op: "connect to vCenter", Err: redoubt.NewRemoteError(text, redoubt.ErrInvalid), Hint: "see redoubt vcenter connect --help"}
 	}

@@ -65,5 +65,24 @@ archive:
   secret_key: {env: AWS_SECRET_ACCESS_KEY}
   rate: 20MiB
 
+events:
+  forward: tcp://syslog.example.org:514
+
+vcenter: # Only root on a node can change it.
+  address: vcenter.example.org
+  user: redoubt@vsphere.local
+  password: {file: secrets/vcenter.password}
+
+shares:
+  - group: db
+    disk: data
+    initiators: ["iqn.2026-01.org.example:db-standby"]
+    secret: {file: secrets/db.chap}
+    portals: [192.0.2.10]
+
+safeguards:
+  delay: 14d
+  approvers: [alice, bob, keeper/carol]
+
 # --prune needs this last line, which shows that the file is complete.
 ...
