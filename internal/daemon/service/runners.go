@@ -42,12 +42,13 @@ func (s *runners) GetPlacement(ctx context.Context, r *adminv1.GetPlacementReque
 
 // GetScreenshot returns a machine's screen, as it is or as a check saw it.
 func (s *runners) GetScreenshot(ctx context.Context, r *adminv1.GetScreenshotRequest) (*adminv1.GetScreenshotResponse, error) {
+	if from, _ := admin.PeerFrom(ctx); from.Role == pki.RoleViewer || from.Role == pki.RoleKeeper {
+		return nil, &redoubt.Error{Op: "get a screenshot of", Object: r.GetGroup(), Err: fmt.Errorf("the VM's screen may show protected data, which the role %s may not read: %w", from.Role, redoubt.ErrDenied),
+			Hint: "ask an operator for the screenshot"}
+	}
 	get := s.target.Dispatcher.Screenshot
 	if r.GetCheck() != "" {
 		get = s.target.Dispatcher.KeptScreenshot
-	} else if from, _ := admin.PeerFrom(ctx); from.Role == pki.RoleViewer || from.Role == pki.RoleKeeper {
-		return nil, &redoubt.Error{Op: "take a screenshot of", Object: r.GetGroup(), Err: fmt.Errorf("the VM's screen may show protected data, which the role %s may not read: %w", from.Role, redoubt.ErrDenied),
-			Hint: "ask an operator to take the screenshot, or view one that a recovery check saved"}
 	}
 	png, err := get(ctx, redoubt.GroupID(r.GetGroup()), cmp.Or(r.GetCheck(), r.GetExport()))
 	return &adminv1.GetScreenshotResponse{Png: png}, err

@@ -20,12 +20,14 @@ func TestNamesakesClashUnlessTheyAreMappedApart(t *testing.T) {
 	}
 }
 
-func TestLiveScreenIsNotForThoseWhoReadNoData(t *testing.T) {
+func TestScreensAreNotForThoseWhoReadNoData(t *testing.T) {
 	s := &runners{&Target{}}
 	var from admin.Peer
 	for _, from.Role = range []pki.Role{pki.RoleViewer, pki.RoleKeeper} {
-		if _, err := s.GetScreenshot(admin.WithPeer(t.Context(), from), &adminv1.GetScreenshotRequest{Group: "web"}); !errors.Is(err, redoubt.ErrDenied) {
-			t.Errorf("%s: %v", from.Role, err)
+		for _, check := range []string{"", "check-1"} {
+			if _, err := s.GetScreenshot(admin.WithPeer(t.Context(), from), &adminv1.GetScreenshotRequest{Group: "web", Check: check}); !errors.Is(err, redoubt.ErrDenied) {
+				t.Errorf("%s, check %q: %v", from.Role, check, err)
+			}
 		}
 	}
 }

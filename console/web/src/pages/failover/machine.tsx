@@ -104,7 +104,7 @@ export function BootProof({ group: { id: group, lastCheck } }: { group: Group })
             }}
           />
         </div>
-        {screenshotSha256 && <CheckedScreen group={group} check={check.id} />}
+        {screenshotSha256 && may("operate") && <CheckedScreen group={group} check={check.id} />}
       </div>
     </Card>
   );
