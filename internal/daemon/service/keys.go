@@ -104,6 +104,10 @@ func (s *siteKeys) VerifyRecoveryKey(ctx context.Context, r *adminv1.VerifyRecov
 	// A rotation is complete by now, so a problem with the archive is a part of the answer.
 	out.Archive, err = s.target.Archiver.VerifyKey(effect.Ignore(ctx))
 	out.ArchiveError, out.Warnings = errorText(err), s.target.Archiver.OldKeys(out.Fingerprint)
+	if out.Rotated && out.Archive != "" {
+		out.Warnings = append(out.Warnings, "the replaced recovery key still opens the archive in "+out.Archive+", including its future points; "+
+			"if someone else may have that key, change the bucket's credentials, and start a new archive by running redoubt archive setup with an unused path")
+	}
 	return out, nil
 }
 
