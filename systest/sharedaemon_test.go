@@ -385,6 +385,9 @@ func TestShareSettings(t *testing.T) {
 	atHost.fail("")
 	out := b.ok(host, share+strings.ToUpper(homeInitiator)+" --json", `"changed":true`)
 	generated := string(b.shared(host, homeInitiator).Initiators[0].Secret)
+	if portal := b.shared(host, homeInitiator).Portal; !portal.Addr().IsLoopback() {
+		t.Errorf("the share listens on %s, which the host does not advertise", portal)
+	}
 	if len(generated) != 16 || !strings.Contains(out, generated) || strings.Contains(b.ok(host, share+homeInitiator+" --json", `"changed":false`), generated) {
 		t.Fatalf("the secret %q must be shown exactly once, but the first answer was\n%s", generated, out)
 	}
@@ -425,7 +428,7 @@ func TestShareSettings(t *testing.T) {
 		t.Fatalf("a test without initiators was shared:\n%s", out)
 	}
 	b.ok(node, "failover cleanup GROUP")
-	b.refused(node, share+testInitiator+" --test --portal 127.0.0.1", "has the portal 0.0.0.0:3260")
+	b.refused(node, share+testInitiator+" --test --portal 0.0.0.0", "has the portal "+b.site.Loopback+":3260")
 	b.ok(node, share+testInitiator+" --test --no-chap --portal "+node.Name+"=127.0.0.1:3262")
 	seen := b.putPlan(node, scripts)
 	b.ok(node, "plan test p")

@@ -228,7 +228,7 @@ type ShareDiskRequest struct {
 	Secret        string                 `protobuf:"bytes,5,opt,name=secret,proto3" json:"secret,omitempty"` // default: the present one, or a new one
 	NoChap        bool                   `protobuf:"varint,6,opt,name=no_chap,json=noChap,proto3" json:"no_chap,omitempty"`
 	WriteThrough  bool                   `protobuf:"varint,7,opt,name=write_through,json=writeThrough,proto3" json:"write_through,omitempty"`
-	Portals       []string               `protobuf:"bytes,8,rep,name=portals,proto3" json:"portals,omitempty"` // IP[:PORT] to listen on, or at a node NODE=IP[:PORT]; default: port 3260 of all addresses
+	Portals       []string               `protobuf:"bytes,8,rep,name=portals,proto3" json:"portals,omitempty"` // IP[:PORT] to listen on, or at a node NODE=IP[:PORT]; default: port 3260 of the advertised IP address
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -66,7 +66,7 @@ the same across moves, restarts of redoubtd, and reboots of the host.`,
 	f.StringVar(&secretFile, "secret-file", "", "read the CHAP secret, of 12 to 16 characters, from this `FILE`, or from standard input if it is -")
 	f.BoolVar(&r.NoChap, "no-chap", false, "admit the initiators without a secret, so that anyone who knows one's name can log in")
 	f.BoolVar(&r.WriteThrough, "write-through", false, "make each write durable before it is acknowledged, for initiators that do not flush")
-	f.StringArrayVar(&r.Portals, "portal", nil, "listen on this `IP[:PORT]`; on a node, repeat it as NODE=IP[:PORT] (default: port 3260 of all addresses)")
+	f.StringArrayVar(&r.Portals, "portal", nil, "listen on this `IP[:PORT]`; on a node, repeat it as NODE=IP[:PORT] (default: port 3260 of the advertised IP address)")
 	c.MarkFlagsMutuallyExclusive("secret-file", "no-chap")
 	return c
 }

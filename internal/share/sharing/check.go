@@ -23,7 +23,7 @@ const kernelPortals = "/sys/kernel/config/target/iscsi/*/tpgt_*/np/*"
 func (r *reconciler) Check(ctx context.Context, portal netip.AddrPort) error {
 	if err := tryBind(portal); err != nil && (!errors.Is(err, unix.EADDRINUSE) || !r.targetHas(portal)) {
 		return &redoubt.Error{Op: "listen on portal", Object: portal.String(), Err: err,
-			Hint: "give --portal an address that " + r.o.Name + " has, and a free port; at the secondary site, give each node its own with --portal NODE=IP"}
+			Hint: "give --portal an address that " + r.o.Name + " has, or 0.0.0.0 for all, and a free port; at the secondary site, give each node its own with --portal NODE=IP"}
 	}
 	return r.client().Check(ctx)
 }
@@ -52,6 +52,50 @@ func (r *reconciler) targetHas(portal netip.AddrPort) bool {
 		slices.ContainsFunc(r.luns, func(l lun) bool { return l.share.Portal.Port() == portal.Port() && l.report.State == agent.Ready })
 }
 
+// kernelTakesDefaultPort reports whether a target of this computer, such as one of targetcli, listens on
+// the default port of all addresses.
+func kernelTakesDefaultPort() bool {
+	dirs, _ := filepath.Glob(kernelPortals) // The pattern is valid.
+	return slices.ContainsFunc(dirs, func(dir string) bool {
+		portal, _ := netip.ParseAddrPort(filepath.Base(dir))
+		return portal.Port() == defaultPort && portal.Addr().IsUnspecified()
+	})
+}
+
+// defaultPortTaken reports whether a share other than old needs the default port on all addresses, even
+// if it has no target at present.
+func (h *Host) defaultPortTaken(old *settings) bool {
+	for _, g := range h.source.Load().Groups() {
+		list, _ := h.settings(g) // Health reports the error.
+		if slices.ContainsFunc(list, func(x *settings) bool { return x != old && x.takesDefaultPort(h.o.Name, h.o.Advertise) }) {
+			return true
+		}
+	}
+	ownTarget := old != nil && old.takesDefaultPort(h.o.Name, h.o.Advertise)
+	return !ownTarget && kernelTakesDefaultPort()
+}
+
+// defaultPortTaken reports whether another share than x needs the default port on all addresses of a
+// node for which x has no portal.
+func (s *Site) defaultPortTaken(g catalog.Group, x *settings) bool {
+	c := s.node.Catalog()
+	nodes := slices.DeleteFunc(slices.Clone(c.Nodes()), func(n catalog.NodeInfo) bool { return !n.State.Member() || x.Portals[string(n.ID)].IsValid() })
+	for _, other := range c.Groups() {
+		list, _ := settingsOf(c, other) // The site's health reports a document that cannot be read.
+		for _, y := range list {
+			same := other.ID == g.ID && y.Disk == x.Disk && y.Test == x.Test
+			// A node that advertises a name listens on all addresses in either case.
+			conflicts := func(n catalog.NodeInfo) bool {
+				return y.takesDefaultPort(string(n.ID), n.Addr) && !(&settings{Advertised: true}).takesDefaultPort(string(n.ID), n.Addr)
+			}
+			if !same && slices.ContainsFunc(nodes, conflicts) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // A NodeCheck calls Check on a node, which may be this one.
 type NodeCheck func(ctx context.Context, node redoubt.NodeID, portal netip.AddrPort) error
 
@@ -73,6 +117,7 @@ func (s *Site) checkNodes(ctx context.Context, g catalog.Group, x *settings, che
 			warnings = append(warnings, fmt.Sprintf("node %s does not respond, and was not checked; run this command again when it is back", n.ID))
 			continue
 		}
+		warnings = append(warnings, x.exposure(string(n.ID), n.Addr)...)
 		listen, _ := x.portal(string(n.ID), n.Addr)
 		err, refuse := check(ctx, n.ID, listen), !needed
 		if err == nil { // Existing shares can change their common address only one after another.

@@ -163,11 +163,12 @@ func (h *Host) Share(ctx context.Context, g *source.Group, r *adminv1.ShareDiskR
 	if old != nil {
 		present = string(old.Secret)
 	}
+	next.chooseDefaultPortal(old, h.defaultPortTaken(old))
 	next.PowerCuts, next.Renewals = x.PowerCuts.Count, old.renewals(x.PowerCuts.Count)
 	secret, generated := chooseSecret(r, present)
 	changes := !next.sameAs(old) || secret != present
 	h.sync(ctx)
-	if err := mayReplace(old, next, secret != present, h.o.Name, h.reports(exportKey{group: x.Group})); err != nil {
+	if err := mayReplace(old, next, secret != present, h.o.Name, h.o.Advertise, h.reports(exportKey{group: x.Group})); err != nil {
 		return nil, err
 	}
 	listen, _ := next.portal(h.o.Name, h.o.Advertise)
@@ -188,7 +189,7 @@ func (h *Host) Share(ctx context.Context, g *source.Group, r *adminv1.ShareDiskR
 		return nil, err
 	}
 	effect.Note(ctx, changes)
-	out := &adminv1.ShareDiskResponse{Share: st.Share, Warnings: next.warnings(old)}
+	out := &adminv1.ShareDiskResponse{Share: st.Share, Warnings: append(next.warnings(old), next.exposure(h.o.Name, h.o.Advertise)...)}
 	if generated {
 		out.Secret = secret
 	}

@@ -39,6 +39,9 @@ type settings struct {
 	WriteThrough bool           `json:"write_through,omitempty"`
 	// Portals are the addresses to listen on, by node. The key "" stands for all other nodes, or for the host.
 	Portals map[string]netip.AddrPort `json:"portals,omitempty"`
+	// Advertised says that a computer without a portal listens only on the address that it advertises.
+	// Without it, as in the shares of earlier versions, it listens on all addresses.
+	Advertised bool `json:"advertised,omitempty"`
 	// Revision is when the settings were stored, in Unix nanoseconds. It shows which ones a portal has applied.
 	Revision int64 `json:"revision"`
 
@@ -173,11 +176,41 @@ func (s *settings) portal(node, advertise string) (listen netip.AddrPort, addres
 	if strings.Contains(host, ":") {
 		all = netip.IPv6Unspecified()
 	}
-	listen = cmp.Or(s.Portals[node], s.Portals[""], netip.AddrPortFrom(all, defaultPort))
+	byDefault := all
+	// A name is not resolved: that could hold up a failover, and often gives a loopback address.
+	if ip, err := netip.ParseAddr(host); err == nil && s.Advertised && ip.Zone() == "" {
+		byDefault = ip
+	}
+	listen = cmp.Or(s.Portals[node], s.Portals[""], netip.AddrPortFrom(byDefault, defaultPort))
 	if !listen.Addr().IsUnspecified() {
 		return listen, listen.String()
 	}
 	return listen, net.JoinHostPort(cmp.Or(host, node), strconv.Itoa(int(listen.Port())))
+}
+
+// chooseDefaultPortal sets Advertised. old, which may be nil, keeps its default, on which its initiators
+// may depend. portTaken says that another target has the default port on all addresses, so that no
+// target can have it on only one.
+func (s *settings) chooseDefaultPortal(old *settings, portTaken bool) {
+	if old != nil && !old.Portals[""].IsValid() {
+		s.Advertised = old.Advertised
+		return
+	}
+	s.Advertised = !portTaken
+}
+
+// takesDefaultPort reports whether a computer listens on the default port of all its addresses.
+func (s *settings) takesDefaultPort(node, advertise string) bool {
+	listen, _ := s.portal(node, advertise)
+	return listen.Port() == defaultPort && listen.Addr().IsUnspecified()
+}
+
+// exposure warns if a computer listens on all its addresses although no portal has asked for that.
+func (s *settings) exposure(node, advertise string) []string {
+	if chosen := cmp.Or(s.Portals[node], s.Portals[""]); chosen.IsValid() || !s.takesDefaultPort(node, advertise) {
+		return nil
+	}
+	return []string{"the share listens on all addresses of " + node + "; to limit that, give it a --portal, and also any other share on that port"}
 }
 
 // settingsList has the shares of one group.

@@ -55,6 +55,31 @@ func TestPortal(t *testing.T) {
 	}
 }
 
+func TestDefaultPortal(t *testing.T) {
+	const ip, narrow, wide = "192.0.2.1:7700", "192.0.2.1:3260", "0.0.0.0:3260"
+	explicit := map[string]netip.AddrPort{"": netip.MustParseAddrPort("192.0.2.9:3260")}
+	for name, c := range map[string]struct {
+		old             *settings
+		taken           bool
+		advertise, want string
+	}{
+		"new":                         {nil, false, ip, narrow},
+		"IPv6":                        {nil, false, "[2001:db8::1]:7700", "[2001:db8::1]:3260"},
+		"repeated":                    {&settings{Advertised: true}, true, ip, narrow},
+		"without its earlier portal":  {&settings{Portals: explicit}, false, ip, narrow},
+		"of an earlier version":       {&settings{}, false, ip, wide},
+		"beside one on all addresses": {nil, true, ip, wide},
+		"a name is advertised":        {nil, false, "t1.example:7700", wide},
+	} {
+		s := &settings{}
+		s.chooseDefaultPortal(c.old, c.taken)
+		listen, _ := s.portal("t1", c.advertise)
+		if warned := len(s.exposure("t1", c.advertise)) > 0; listen.String() != c.want || warned != (c.want == wide) {
+			t.Errorf("%s: listens on %s, warned: %v", name, listen, warned)
+		}
+	}
+}
+
 // The agent accepts whatever a request that was accepted leads to.
 func FuzzRequest(f *testing.F) {
 	f.Add("g", "a", "IQN.1991-05.com.microsoft:a", "", "192.0.2.1")

@@ -131,6 +131,7 @@ func (s *Site) Share(ctx context.Context, g catalog.Group, r *adminv1.ShareDiskR
 	if err := next.checkInitiators(old, g.ID, s.shared(g.ID)); err != nil {
 		return nil, err
 	}
+	next.chooseDefaultPortal(old, s.defaultPortTaken(g, next))
 	present, err := s.secret(g, old)
 	if err != nil {
 		return nil, err
@@ -141,7 +142,9 @@ func (s *Site) Share(ctx context.Context, g catalog.Group, r *adminv1.ShareDiskR
 		return nil, err
 	}
 	s.sync(ctx)
-	if err := mayReplace(old, next, secret != present, cmp.Or(s.status(g.ID, next).Node, s.o.Name), s.liveReports(g, next.Test)); err != nil {
+	node := cmp.Or(s.status(g.ID, next).Node, s.o.Name)
+	info, _ := s.node.Catalog().Node(redoubt.NodeID(node))
+	if err := mayReplace(old, next, secret != present, node, info.Addr, s.liveReports(g, next.Test)); err != nil {
 		return nil, err
 	}
 	out := &adminv1.ShareDiskResponse{}

@@ -185,13 +185,13 @@ func mayUnshare(r *adminv1.UnshareDiskRequest, s *settings, reports []report) er
 }
 
 // mayReplace refuses settings that would cut off an initiator that is logged in. node has the portal.
-func mayReplace(old, next *settings, newSecret bool, node string, reports []report) error {
+func mayReplace(old, next *settings, newSecret bool, node, advertise string, reports []report) error {
 	for _, r := range reports {
 		if old == nil || r.Disk != old.Disk {
 			continue
 		}
-		before, _ := old.portal(node, "")
-		after, _ := next.portal(node, "")
+		before, _ := old.portal(node, advertise)
+		after, _ := next.portal(node, advertise)
 		for _, s := range r.Sessions {
 			var change string
 			switch {
