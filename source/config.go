@@ -100,6 +100,7 @@ type GroupConfig struct {
 	K, M        int           // wanted redundancy: data and parity shards
 	Listen      string        // HOST:PORT for NBD over TCP beside the unix socket; loopback unless there are Clients; empty: none
 	Clients     []string      // names in certificates of pki.RoleClient that may use the disks over TCP; not empty: TLS is forced
+	Users       []string      // names or IDs of the local users who may use Listen without TLS, besides root and the daemon's user
 	ReadMemory  int64         // bytes of buffers for slow NBD reads; 0 is the default
 	Shared      bool          // several clients may write to a disk at once
 	ShipRate    int64         // bytes a second; 0 is unlimited

@@ -25,8 +25,9 @@ type exports struct {
 	authority *authority
 	server    *blockdev.Server
 	socket    string
-	local     net.Listener         // at socket
-	tcp       atomic.Pointer[port] // nil if there is none
+	local     net.Listener           // at socket
+	tcp       atomic.Pointer[port]   // nil if there is none
+	openPort  atomic.Pointer[string] // see openPortKey
 
 	tlsClients sync.Map // the name in the certificate of each connection over TLS
 }
@@ -188,22 +189,14 @@ func (x *exports) accept(l net.Listener, serve func(net.Listener) error) {
 	}
 }
 
-// servePlain serves TCP to every user of this host.
+// servePlain serves TCP to users of this host.
 func (x *exports) servePlain(addr string) error {
 	l, err := x.listenTCP(addr, false)
 	if err != nil {
 		return err
 	}
-	go x.accept(l, x.server.Serve)
+	go x.accept(x.onlyUsers(l), x.server.Serve)
 	return nil
-}
-
-// open returns where every user of this host may write to the disks, or nothing.
-func (x *exports) open() string {
-	if r := x.remote(); r.Addr != nil && !r.TLS {
-		return r.Addr.String()
-	}
-	return ""
 }
 
 // serveTLS serves TCP to the group's clients alone.

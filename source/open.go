@@ -140,6 +140,9 @@ func (g *Group) open(o *opening) (err error) {
 	if err := g.verify.discardUnwatchedSums(); err != nil {
 		return err
 	}
+	if err := g.exports.loadOpenPort(g.tuner.portAtStart); err != nil {
+		return err
+	}
 	if err := g.exports.prepare(); err != nil {
 		return err
 	}

@@ -27,6 +27,8 @@ type tuner struct {
 	*Group
 	postponed bell.Bell // rung whenever a change leaves something to retry
 
+	portAtStart string // see GroupConfig.unrestrictedPort; set by begin
+
 	mu        sync.Mutex // held over a change; taken before step
 	wanted    GroupConfig
 	unapplied []Unapplied
@@ -103,6 +105,7 @@ func (t *tuner) begin() error {
 	if k.Clients != "" && cfg.lacksClients() {
 		cfg.Clients = strings.Split(k.Clients, ",")
 	}
+	t.portAtStart = cfg.unrestrictedPort()
 	if cfg.Lenient {
 		cfg.Listen, cfg.Clients = "", nil
 	}
@@ -152,6 +155,7 @@ func (t *tuner) tune() {
 		t.lease.resize(c.now.Lease, c.next.Lease)
 	}
 	t.enforce(c.next)
+	t.exports.reviewOpenPort(t.wanted.unrestrictedPort())
 	if t.unapplied = c.unapplied; len(t.unapplied) > 0 {
 		t.postponed.Ring()
 	}
@@ -303,7 +307,7 @@ func (c *change) setHooks() {
 func (c *GroupConfig) lacksClients() bool { return c.Listen != "" && len(c.Clients) == 0 && !c.Plain }
 
 // checkClients keeps the clients of a port when nobody names any now, as after the end of a
-// policy: they would lose their disks, or on the loopback every user would get them.
+// policy: they would lose their disks, or on the loopback they would be served without TLS.
 func (c *change) checkClients(kept string) {
 	if had := cmp.Or(strings.Join(c.now.Clients, ","), kept); had != "" && c.next.lacksClients() {
 		c.next.Clients, c.kept.Clients = strings.Split(had, ","), had

@@ -24,6 +24,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/console"
+	"github.com/redoubt-dr/redoubt/internal/base/loopback"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
@@ -84,7 +85,11 @@ func (l *localConsole) run(ctx context.Context) error {
 	defer func() { _ = srv.Close() }()
 	failed := make(chan error, 1)
 	refused := func(why error) { fmt.Fprintln(l.err, "the console refused a connection:", why) }
-	go func() { failed <- srv.Serve(console.OnlyUsers(port, ownUsers(), refused)) }()
+	// A secret alone does not keep other users out: they see the browser's command line, and a
+	// browser shows its cookies to every port of an address.
+	users := ownUsers()
+	admits := func(uid int) bool { return slices.Contains(users, uid) }
+	go func() { failed <- srv.Serve(loopback.OnlyUsers(port, admits, refused)) }()
 	for enter := enterKey(); ; {
 		if err := l.offer(srv, who); err != nil {
 			return err

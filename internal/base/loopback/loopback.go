@@ -1,5 +1,5 @@
-// Package loopback chooses addresses for demos and tests that stop a server and start
-// it again on the same port.
+// Package loopback limits a loopback port to some of the computer's users. It also chooses
+// addresses for demos and tests that stop a server and start it again on the same port.
 //
 // On 127.0.0.1, a port that the kernel assigned is not safe while the server is
 // stopped: the kernel may give it to any other listener or outgoing connection.

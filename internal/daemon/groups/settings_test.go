@@ -84,10 +84,18 @@ func TestWritesGoOnWithoutTheLease(t *testing.T) {
 	b.fill(b.dial("g", "g"), 1)
 }
 
+// plainPort returns where a group is served over TCP without TLS, or "".
+func (b *bed) plainPort(group string) string {
+	if r := b.served(group).Status().Remote; r.Addr != nil && !r.TLS {
+		return r.Addr.String()
+	}
+	return ""
+}
+
 func TestAPortThatIsTakenAtTheStart(t *testing.T) {
 	b := newBed(t)
 	b.create("g", "nbd.listen=127.0.14.1:0") // an address that no other test has
-	addr := b.served("g").Open()
+	addr := b.plainPort("g")
 	b.must(b.set("g", "nbd.listen="))
 	b.must(b.set("g", "nbd.listen="+addr))
 	b.stop()
@@ -101,7 +109,7 @@ func TestAPortThatIsTakenAtTheStart(t *testing.T) {
 	_, err = b.r.Create(t.Context(), Adoption{}, b.spec("second", "nbd.listen="+addr))
 	b.says(err, "belongs to group g")
 	b.must(other.Close())
-	b.until("the port", func() bool { return b.served("g").Open() == addr })
+	b.until("the port", func() bool { return b.plainPort("g") == addr })
 }
 
 func TestAFreezeOutlastsChanges(t *testing.T) {
@@ -150,7 +158,7 @@ func TestOnlyTheHostTurnsTLSOff(t *testing.T) {
 	b.setPolicy()
 	for range 3 {
 		for _, g := range b.r.InForce() {
-			if b.served(g.Name).Open() != "" || g.Settings["nbd.listen"].Value == "" || g.Settings["nbd.clients"] != (Setting{"vm1", FromBefore}) {
+			if b.plainPort(g.Name) != "" || g.Settings["nbd.listen"].Value == "" || g.Settings["nbd.clients"] != (Setting{"vm1", FromBefore}) {
 				t.Fatalf("group %s is for %v", g.Name, g.Settings["nbd.clients"])
 			}
 		}
@@ -161,7 +169,7 @@ func TestOnlyTheHostTurnsTLSOff(t *testing.T) {
 	b.says(err, "without TLS")
 	b.must(b.set("g", "nbd.clients="))
 	b.file = strings.Replace(b.file, "nbd: {", "nbd: {clients: [], ", 1)
-	if b.restart(); b.served("f").Open() == "" || b.served("g").Open() == "" {
+	if b.restart(); b.plainPort("f") == "" || b.plainPort("g") == "" {
 		t.Errorf("TLS stays: %+v", b.r.InForce())
 	}
 }

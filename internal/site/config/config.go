@@ -105,6 +105,7 @@ type Redundancy struct {
 type NBD struct {
 	Listen     string   `yaml:"listen"`      // HOST:PORT at which the disks are also served over TCP. Each group needs its own port.
 	Clients    []string `yaml:"clients"`     // Names of the certificates that may use the disks over TCP. They must have the role `client`.
+	Users      []string `yaml:"users"`       // Names or IDs of the local users who may connect to `listen` without TLS, besides root and the daemon's user.
 	ReadMemory Size     `yaml:"read_memory"` // Memory for large or slow reads of all the group's clients, 1MiB to 1TiB. When it runs out, reads are split into small parts.
 	Shared     bool     `yaml:"shared"`      // Let several clients or iSCSI initiators write to a disk at once, also after a failover. Only for clients that coordinate their writes, such as a cluster file system.
 }

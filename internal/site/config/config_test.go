@@ -50,7 +50,7 @@ func TestNBDClients(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := c.Source.Groups[0].NBD, (NBD{"0.0.0.0:10809", []string{"vm1", "backup"}, 256 * MiB, false}); !reflect.DeepEqual(got, want) {
+	if got, want := c.Source.Groups[0].NBD, (NBD{"0.0.0.0:10809", []string{"vm1", "backup"}, nil, 256 * MiB, false}); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v", got)
 	}
 }

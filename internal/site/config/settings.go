@@ -27,7 +27,7 @@ func GroupKeys() (keys []string) {
 // HostOnly reports whether a key names something that the daemon opens or runs with
 // its rights on the host. The secondary site has no say in those.
 func HostOnly(key string) bool {
-	return slices.Contains([]string{"journal.dir", "hooks.scripts", "hooks.mounts", "nbd.listen", KeyCaptureVM, KeyCaptureExclude, KeyCaptureServer}, key)
+	return slices.Contains([]string{"journal.dir", "hooks.scripts", "hooks.mounts", "nbd.listen", "nbd.users", KeyCaptureVM, KeyCaptureExclude, KeyCaptureServer}, key)
 }
 
 // Set gives one of GroupKeys a value as the file would have it; a list is "a,b". It

@@ -269,7 +269,7 @@ var (
 		"check this node's disk for errors. To continue by comparing the disks, "+newJournalHint)
 	OpenDisks = define("open-disks", Warning, "docs/guides/attach.md",
 		"every user of this host can read and write the disks through the NBD address {address}",
-		"use the unix socket, or list the certificates that may connect in nbd.clients")
+		"name the users that need it, or only root, by running `redoubt group set GROUP nbd.users=USER` on the host")
 	SecondWriter = define("second-writer", Warning, "docs/guides/attach.md",
 		"disk {disk} has several writers, which may corrupt it: {clients}",
 		"stop all but one of them. If they coordinate their writes, as a cluster file system does, set nbd.shared=true with `redoubt group set` on the host, or in a policy")
