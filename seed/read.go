@@ -8,6 +8,7 @@ import (
 	"io"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
@@ -15,10 +16,13 @@ import (
 // redoubt.ErrCorrupt, and so is an early end.
 type Reader struct {
 	Header
-	Deltas uint64 `json:"deltas"` // read so far
-	Bytes  uint64 `json:"bytes"`  // of the file, read so far
+	Deltas    uint64 `json:"deltas"` // read so far
+	Bytes     uint64 `json:"bytes"`  // of the file, read so far
+	Encrypted bool   `json:"encrypted"`
 
 	frames wire.Reader
+	lock   *Lock       // nil if the seed is not encrypted, or has been unlocked
+	key    *secret.Key // nil until then
 }
 
 // NewReader reads the header. redoubt.ErrInvalid: this is no seed.
@@ -37,20 +41,52 @@ func NewReader(in io.Reader) (*Reader, error) {
 	}
 	r.Header, err = wire.DecodeJSON[Header](b)
 	switch {
-	case r.Version > version:
+	case r.Version > encryptedVersion:
 		return nil, &redoubt.Error{Op: "read the seed file", Err: fmt.Errorf("the seed has the unsupported format version %d: %w", r.Version, redoubt.ErrVersion), Hint: "upgrade Redoubt on this computer"}
-	case err != nil || typ != frameHeader || r.Version != version:
+	case err != nil || typ != frameHeader || r.Version < plainVersion:
 		return nil, r.damaged("has no header")
+	case r.Version == plainVersion:
+		return r, nil
+	}
+	r.Encrypted, r.lock = true, newLock(r.Group, b)
+	typ, r.lock.Key, err = r.frame()
+	if err != nil {
+		return nil, err
+	} else if typ != frameKey {
+		return nil, r.damaged("has no key")
 	}
 	return r, nil
 }
 
+// Unlock lets Next read an encrypted seed, with the key that the site returns for the seed's lock.
+// It does nothing for other seeds.
+func (r *Reader) Unlock(site func(*Lock) (secret.Key, error)) error {
+	if r.lock == nil {
+		return nil
+	}
+	key, err := site(r.lock)
+	if err != nil {
+		return err
+	}
+	r.lock, r.key = nil, &key
+	return nil
+}
+
 // Next returns the next delta, for Parse, or io.EOF at the end of a seed that is complete.
 func (r *Reader) Next() ([]byte, error) {
+	if r.lock != nil {
+		return nil, &redoubt.Error{Op: "read the seed file", Err: fmt.Errorf("the seed is encrypted: %w", redoubt.ErrDenied)}
+	}
 	typ, b, err := r.frame()
+	if err != nil {
+		return nil, err
+	}
+	if r.key != nil {
+		b, err = r.key.Open(b, frameLabel(typ, r.Deltas))
+	}
 	switch {
 	case err != nil:
-		return nil, err
+		return nil, r.damaged("has been altered")
 	case typ == frameDelta:
 		r.Deltas++
 		return b, nil
@@ -60,8 +96,12 @@ func (r *Reader) Next() ([]byte, error) {
 	return nil, r.damaged("has missing data")
 }
 
-// Verify reads and checks all that is left, and shows each delta's end to progress.
+// Verify reads and checks all that is left, and shows each delta's end to progress. In a seed that
+// is still locked it finds accidental damage, but not deliberate changes.
 func (r *Reader) Verify(ctx context.Context, progress func(bytes uint64)) error {
+	if r.lock != nil {
+		return r.verifyFrames(ctx, progress)
+	}
 	for ctx.Err() == nil {
 		b, err := r.Next()
 		if errors.Is(err, io.EOF) {
@@ -72,6 +112,22 @@ func (r *Reader) Verify(ctx context.Context, progress func(bytes uint64)) error 
 		if _, err := Parse(b, r.Deltas-1, r.Group, r.Disks); err != nil {
 			return err
 		}
+		progress(r.Bytes)
+	}
+	return ctx.Err()
+}
+
+func (r *Reader) verifyFrames(ctx context.Context, progress func(bytes uint64)) error {
+	for ctx.Err() == nil {
+		switch typ, _, err := r.frame(); {
+		case err != nil:
+			return err
+		case typ == frameEnd && r.Deltas > 0:
+			return nil
+		case typ != frameDelta:
+			return r.damaged("has missing data")
+		}
+		r.Deltas++
 		progress(r.Bytes)
 	}
 	return ctx.Err()

@@ -2,6 +2,7 @@ package seed
 
 import (
 	"bytes"
+	"crypto/rand"
 	"errors"
 	"io"
 	"slices"
@@ -9,6 +10,8 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
+	"github.com/redoubt-dr/redoubt/internal/base/wire"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -24,16 +27,38 @@ func (m image) ReadCurrent(_ redoubt.DiskID, p []byte, off uint64) error {
 	return nil
 }
 
-func sample(t testing.TB, size int) (image, []byte) {
+// siteKey is fixed, so that the fuzzer's corpus stays readable.
+var siteKey = secret.Key{1}
+
+func unlock(l *Lock) (secret.Key, error) { return siteKey.Unlock(l.Key, l.Label()) }
+
+func publicKey(t testing.TB) secret.PublicKey {
+	public, err := siteKey.Public()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return public
+}
+
+func bothVersions(t *testing.T, test func(*testing.T, secret.PublicKey)) {
+	t.Run("plain", func(t *testing.T) { test(t, nil) })
+	t.Run("encrypted", func(t *testing.T) { test(t, publicKey(t)) })
+}
+
+func sample(t testing.TB, size int, site secret.PublicKey) (image, []byte) {
 	m := make(image, size)
 	for i := size / 4; i < size; i++ {
 		m[i] = byte(i % 251)
 	}
+	return m, write(t, m, site)
+}
+
+func write(t testing.TB, m image, site secret.PublicKey) []byte {
 	var file bytes.Buffer
-	if err := Write(t.Context(), &file, Header{Group: "g", Written: time.Unix(1, 0), Disks: []redoubt.Disk{{ID: 1, Name: "a", Size: uint64(size)}}}, m); err != nil {
+	if err := Write(t.Context(), &file, Header{Group: "g", Written: time.Unix(1, 0), Disks: []redoubt.Disk{{ID: 1, Name: "a", Size: uint64(len(m))}}}, site, m); err != nil {
 		t.Fatal(err)
 	}
-	return m, file.Bytes()
+	return file.Bytes()
 }
 
 func verify(t testing.TB, file []byte) error {
@@ -44,9 +69,27 @@ func verify(t testing.TB, file []byte) error {
 	return r.Verify(t.Context(), func(uint64) {})
 }
 
-func TestASeedHoldsTheDisk(t *testing.T) {
-	want, file := sample(t, 12<<20+512)
+func open(file []byte) (*Reader, error) {
 	r, err := NewReader(bytes.NewReader(file))
+	if err != nil {
+		return nil, err
+	}
+	return r, r.Unlock(unlock)
+}
+
+func verifyWithKey(t testing.TB, file []byte) error {
+	r, err := open(file)
+	if err != nil {
+		return err
+	}
+	return r.Verify(t.Context(), func(uint64) {})
+}
+
+func TestASeedHoldsTheDisk(t *testing.T) { bothVersions(t, holdsTheDisk) }
+
+func holdsTheDisk(t *testing.T, site secret.PublicKey) {
+	want, file := sample(t, 12<<20+512, site)
+	r, err := open(file)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,8 +113,68 @@ func TestASeedHoldsTheDisk(t *testing.T) {
 	}
 }
 
-func TestEveryCutAndFlipIsFound(t *testing.T) {
-	_, file := sample(t, 32<<10)
+func TestOnlyAPlainSeedShowsTheDisk(t *testing.T) {
+	m := make(image, 64<<10)
+	_, _ = rand.Read(m) // never fails; random data is stored uncompressed
+	bothVersions(t, func(t *testing.T, site secret.PublicKey) {
+		if found := bytes.Contains(write(t, m, site), m[5000:5020]); found != (site == nil) {
+			t.Errorf("the disk's content is in the file: %v", found)
+		}
+	})
+}
+
+type frame struct {
+	typ  uint8
+	body []byte
+}
+
+func split(file []byte) (all []frame) {
+	r := wire.Reader{R: bytes.NewReader(file[len(magic):]), Max: MaxDelta}
+	for typ, body, err := r.Next(); err == nil; typ, body, err = r.Next() {
+		all = append(all, frame{typ, body})
+	}
+	return all
+}
+
+// join gives the frames correct checksums.
+func join(all ...frame) []byte {
+	file := bytes.NewBufferString(magic)
+	for _, f := range all {
+		_ = wire.WriteFrame(file, f.typ, f.body) // A buffer does not fail.
+	}
+	return file.Bytes()
+}
+
+func TestDeliberateChangesAreFound(t *testing.T) {
+	_, file := sample(t, 6<<20, publicKey(t))
+	_, other := sample(t, 32<<10, publicKey(t))
+	f := split(file)
+	header, key, first, second, end := f[0], f[1], f[2], f[3], f[4]
+	if err := verifyWithKey(t, join(header, key, first, second, end)); err != nil {
+		t.Fatal(err)
+	}
+	flipped := frame{frameDelta, slices.Clone(first.body)}
+	flipped.body[100] ^= 1
+	resized := frame{frameHeader, bytes.Replace(header.body, []byte("6291456"), []byte("7291456"), 1)}
+	for name, frames := range map[string][]frame{
+		"changed data":        {header, key, flipped, second, end},
+		"changed header":      {resized, key, first, second, end},
+		"reordered":           {header, key, second, first, end},
+		"shortened":           {header, key, first, end},
+		"another seed's data": {header, key, split(other)[2], second, end},
+		"another seed's key":  append([]frame{header}, split(other)[1:]...),
+		"no key":              {header, first, second, end},
+	} {
+		if err := verifyWithKey(t, join(frames...)); !errors.Is(err, redoubt.ErrCorrupt) && !errors.Is(err, secret.ErrWrongKey) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestEveryCutAndFlipIsFound(t *testing.T) { bothVersions(t, findsEveryCutAndFlip) }
+
+func findsEveryCutAndFlip(t *testing.T, site secret.PublicKey) {
+	_, file := sample(t, 32<<10, site)
 	if err := verify(t, file); err != nil {
 		t.Fatal(err)
 	}
@@ -109,12 +212,29 @@ func TestASeedHoldsNothingButContent(t *testing.T) {
 	}
 }
 
-func FuzzSeed(f *testing.F) {
-	_, file := sample(f, 32<<10)
-	f.Add(file)
-	f.Fuzz(func(t *testing.T, file []byte) {
-		if err := verify(t, file); err != nil && !errors.Is(err, redoubt.ErrCorrupt) && !errors.Is(err, redoubt.ErrInvalid) && !errors.Is(err, redoubt.ErrVersion) {
+func checkFuzzed(t *testing.T, file []byte) {
+	expected := []error{nil, redoubt.ErrCorrupt, redoubt.ErrInvalid, redoubt.ErrVersion, secret.ErrWrongKey}
+	for _, err := range []error{verify(t, file), verifyWithKey(t, file)} {
+		if !slices.ContainsFunc(expected, func(want error) bool { return errors.Is(err, want) }) {
 			t.Error(err)
 		}
+	}
+}
+
+func FuzzSeed(f *testing.F) {
+	for _, site := range []secret.PublicKey{nil, publicKey(f)} {
+		_, file := sample(f, 32<<10, site)
+		f.Add(file)
+	}
+	f.Fuzz(checkFuzzed)
+}
+
+// The checksums of the frames would keep FuzzSeed from reaching the decryption.
+func FuzzEncryptedFrames(f *testing.F) {
+	_, file := sample(f, 32<<10, publicKey(f))
+	all := split(file)
+	f.Add(all[0].body, all[1].body, all[2].body, all[3].body)
+	f.Fuzz(func(t *testing.T, header, key, delta, end []byte) {
+		checkFuzzed(t, join(frame{frameHeader, header}, frame{frameKey, key}, frame{frameDelta, delta}, frame{frameEnd, end}))
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -25,11 +26,15 @@ const (
 	deltaEntries = 2 << 10
 )
 
-// Write writes a seed of h.Disks to out; it sets Version and ID.
-func Write(ctx context.Context, out io.Writer, h Header, disks Disks) error {
-	h.Version, h.ID = version, strings.ToLower(rand.Text())
+// Write writes a seed of h.Disks to out; it sets Version and ID. The seed is encrypted for site,
+// unless that is nil.
+func Write(ctx context.Context, out io.Writer, h Header, site secret.PublicKey, disks Disks) error {
+	h.Version, h.ID = plainVersion, strings.ToLower(rand.Text())
+	if site != nil {
+		h.Version = encryptedVersion
+	}
 	w := writer{out: out, header: h, comp: ship.NewCompressor(ship.CodecZstd)}
-	if err := w.begin(); err != nil {
+	if err := w.begin(site); err != nil {
 		return err
 	}
 	for _, d := range h.Disks {
@@ -40,18 +45,19 @@ func Write(ctx context.Context, out io.Writer, h Header, disks Disks) error {
 	if err := w.closeDelta(); err != nil {
 		return err
 	}
-	return wire.WriteFrame(out, frameEnd, binary.LittleEndian.AppendUint64(nil, w.deltas))
+	return w.frame(frameEnd, binary.LittleEndian.AppendUint64(nil, w.deltas))
 }
 
 type writer struct {
 	out    io.Writer
 	header Header
+	key    *secret.Key // nil if the seed is not encrypted
 	comp   *ship.Compressor
 	delta  *ship.Builder
 	deltas uint64 // that are written
 }
 
-func (w *writer) begin() error {
+func (w *writer) begin(site secret.PublicKey) error {
 	head, err := json.Marshal(w.header)
 	if err != nil {
 		return err
@@ -62,7 +68,25 @@ func (w *writer) begin() error {
 	if err := wire.WriteFrame(w.out, frameHeader, head); err != nil {
 		return err
 	}
+	if site != nil {
+		w.key = new(secret.NewKey())
+		locked, err := site.Lock(*w.key, newLock(w.header.Group, head).Label())
+		if err != nil {
+			return err
+		}
+		if err := wire.WriteFrame(w.out, frameKey, locked); err != nil {
+			return err
+		}
+	}
 	return w.openDelta()
+}
+
+// frame writes a delta or the end.
+func (w *writer) frame(typ uint8, body []byte) error {
+	if w.key != nil {
+		body = w.key.Seal(body, frameLabel(typ, w.deltas))
+	}
+	return wire.WriteFrame(w.out, typ, body)
 }
 
 // disk writes what d holds, without its holes and what it has grown by meanwhile.
@@ -96,7 +120,7 @@ func (w *writer) closeDelta() error {
 	if err != nil {
 		return err
 	}
-	if err := wire.WriteFrame(w.out, frameDelta, d.Encoded()); err != nil {
+	if err := w.frame(frameDelta, d.Encoded()); err != nil {
 		return err
 	}
 	w.deltas++

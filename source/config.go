@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/handover"
 	"github.com/redoubt-dr/redoubt/internal/base/hook"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/disk/capture"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -60,6 +61,9 @@ type Config struct {
 	// logs the group's iSCSI initiators out, describes them, and keeps them out until resume is called.
 	// It may be nil.
 	WithdrawShares func(redoubt.GroupID) (initiators []string, resume func())
+
+	// SeedKey returns the key for which seeds are encrypted, or nil if the site has none. It may be nil.
+	SeedKey func(context.Context) (secret.PublicKey, error)
 
 	// CheckClients returns an error if a group has a client that a planned failover has not accepted to
 	// cut off. It may be nil.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/seed"
 )
@@ -73,10 +74,18 @@ func (g *Group) WriteSeed(ctx context.Context, out io.Writer) error {
 		return &redoubt.Error{Op: opSeed, Object: string(g.cfg.Name), Err: fmt.Errorf("the group's first copy is already complete: %w", redoubt.ErrState),
 			Hint: "a seed only replaces the first copy; to write a recovery point as an image, use redoubt export --to"}
 	}
+	var siteKey secret.PublicKey
+	if g.host.SeedKey != nil {
+		key, err := g.host.SeedKey(ctx)
+		if err != nil {
+			return err
+		}
+		siteKey = key
+	}
 	id := g.authority.identity()
 	h := seed.Header{Group: g.cfg.Name, UUID: id.UUID, Source: g.host.Name, Written: g.host.Now().UTC(), Disks: id.members()}
 	for _, d := range numbered(id.Disks, id.Joining...) {
 		h.Without = append(h.Without, d.Name)
 	}
-	return seed.Write(ctx, out, h, g.disks)
+	return seed.Write(ctx, out, h, siteKey, g.disks)
 }

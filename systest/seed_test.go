@@ -1,6 +1,7 @@
 package systest
 
 import (
+	"crypto/rand"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -93,6 +94,29 @@ func TestSeededDiskShipsAlmostNothing(t *testing.T) {
 	}
 }
 
+// Neither a seed nor the nodes that have imported it show the disk's content. The search finds it at
+// a site without keys, whose seeds have the format of earlier versions.
+func TestSeedRevealsNothing(t *testing.T) {
+	for _, plain := range []bool{false, true} {
+		t.Run(fmt.Sprint("plain=", plain), func(t *testing.T) {
+			b := waitingBed(t, site.Options{Unencrypted: plain}, "seed", redoubt.Disk{ID: 1, Name: "a", Size: 2 << 20})
+			m := &markerBed{abroad: &abroad{bed: b}, tag: []byte(rand.Text()), written: map[string][]byte{}, seen: map[string]bool{}}
+			m.mark(b.sourceGroup().Disks[0], "protected")
+			file, n := b.exportSeed("seed"), b.site.Targets[0]
+			b.importSeed(n, file)
+			if g := b.inStateAt(b.site.Source, "Protected"); g.Copy.DifferingBytes != 0 {
+				t.Errorf("%d bytes differed from the seed", g.Copy.DifferingBytes)
+			}
+			b.must(m.searchFile(file))
+			inSeed := len(m.seen)
+			m.search()
+			if onNodes := len(m.seen) - inSeed; (inSeed > 0) != plain || (onNodes > 0) != plain {
+				t.Errorf("the search found:\n%s", m.sightings())
+			}
+		})
+	}
+}
+
 // R5, T1: a seed is written under load, grows stale, comes truncated, damaged and twice, and
 // both the node that imports it and the source are killed.
 func TestSeedMishaps(t *testing.T) {
@@ -168,11 +192,11 @@ func (b *bed) importFails(n *site.Node, path, why string) {
 // disk grows, and the rest comes over the link while clients write.
 func TestSeedGivenUpHalfway(t *testing.T) {
 	d := redoubt.Disk{ID: 1, Name: "a", Size: 48 << 20}
-	namesake := layBed(t, site.Options{}, oracle.DefaultMix(), d)
-	namesake.must(namesake.site.Source.Start())
-	namesake.inStateAt(namesake.site.Source, "InitialSync")
+	namesake := waitingBed(t, site.Options{Unencrypted: true}, "seed", d)
 	foreign := namesake.exportSeed("seed")
-	namesake.site.Source.Kill()
+	for _, n := range namesake.site.Nodes() {
+		n.Kill()
+	}
 
 	b := layBed(t, site.Options{}, oracle.DefaultMix(), d)
 	b.groupSays("link: {limit: 32KiB}")

@@ -29,7 +29,7 @@ ListEvents VerifyEvents AcceptEvents ForwardEvents GetEventForwarding Diagnose D
 ListAlerts PutAlertChannel DeleteAlertChannel SetAlertTiming TestAlerts SetLink DeleteLink ListLinks
 StartMachine GetPlacement GetScreenshot MapMachines ListMachineMappings CheckMachines SetMachine ProbeMachine ListMachines ProtectMachine ReleaseMachine ListHostDisks
 AddBookmark AddBookmarkSet Barrier PinPoint HoldPoint GetVerify RunCheck Bisect ListChecks ListJobs GetJob CancelJob
-ListBranches StreamBranch DropBranch DropSpool ExportSeed CreateGroup ChangeGroup GrowDisk
+ListBranches StreamBranch DropBranch DropSpool ExportSeed UnlockSeed CreateGroup ChangeGroup GrowDisk
 CreateToken ListTokens DeleteToken ListHosts ApproveHost RenameHost RotateAuthority InviteToConsole SignOutOfConsole AddNode
 PreviewPolicy GetPolicy ListPolicies ExplainPolicy LabelHost EditPolicies GetSiteSettings CheckSetting
 PutPlan ValidatePlan ListPlans GetPlan DeletePlan PredictPlan StartPlan GetPlanRun ConfirmPlanStep CancelPlanRun
@@ -94,7 +94,7 @@ RemoveHost {"name": "s1"}
 var daemonCalls = strings.Fields(`
 cluster.propose cluster.announce cluster.barrier cluster.ping cluster.known cluster.greet
 target.put target.retain target.compact target.read target.head target.have target.gaps target.recall target.salvage target.sum target.part target.ping target.contact target.leases target.collect target.space export.standby export.kept
-events.health events.verify events.reset events.deliver alert.settings enrol.trust site.hello site.is-member health.report
+events.health events.verify events.reset events.deliver alert.settings enrol.trust enrol.public-key site.hello site.is-member health.report
 bookmarks.report host.advertise host.dial-back groups.store groups.find policy.fetch policy.report policy.preview link.claim relay.reached relay.report share.disks
 vms.list vms.report vms.claim vms.leave vms.failed-over machine.home machine.mark runner.hello runner.member runner.fit runner.run runner.look runner.shutdown runner.collect
 runner.screenshot runner.files runner.remove server.status server.describe server.resync server.shutdown server.started

@@ -10592,7 +10592,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
 	"\vdescription\x18\a \x01(\tR\vdescription\x12\x18\n" +
 	"\arequest\x18\b \x01(\tR\arequest\x12A\n" +
-	"\fconsequences\x18\t \x03(\v2\x1d.redoubt.admin.v1.ConsequenceR\fconsequences2\xf5z\n" +
+	"\fconsequences\x18\t \x03(\v2\x1d.redoubt.admin.v1.ConsequenceR\fconsequences2\xce{\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -10684,6 +10684,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\tDropSpool\x12\".redoubt.admin.v1.DropSpoolRequest\x1a#.redoubt.admin.v1.DropSpoolResponse\x12Y\n" +
 	"\n" +
 	"ExportSeed\x12#.redoubt.admin.v1.ExportSeedRequest\x1a$.redoubt.admin.v1.ExportSeedResponse0\x01\x12W\n" +
+	"\n" +
+	"UnlockSeed\x12#.redoubt.admin.v1.UnlockSeedRequest\x1a$.redoubt.admin.v1.UnlockSeedResponse\x12W\n" +
 	"\n" +
 	"ImportSeed\x12#.redoubt.admin.v1.ImportSeedRequest\x1a$.redoubt.admin.v1.ImportSeedResponse\x12K\n" +
 	"\x06Verify\x12\x1f.redoubt.admin.v1.VerifyRequest\x1a .redoubt.admin.v1.VerifyResponse\x12Y\n" +
@@ -11002,205 +11004,207 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*ListVCenterMachinesRequest)(nil),   // 200: redoubt.admin.v1.ListVCenterMachinesRequest
 	(*DropSpoolRequest)(nil),             // 201: redoubt.admin.v1.DropSpoolRequest
 	(*ExportSeedRequest)(nil),            // 202: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),            // 203: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),                // 204: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),             // 205: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),       // 206: redoubt.admin.v1.PlannedFailoverRequest
-	(*PreviewCallRequest)(nil),           // 207: redoubt.admin.v1.PreviewCallRequest
-	(*DiagnoseRequest)(nil),              // 208: redoubt.admin.v1.DiagnoseRequest
-	(*DismissChecklistItemRequest)(nil),  // 209: redoubt.admin.v1.DismissChecklistItemRequest
-	(*ListJobsRequest)(nil),              // 210: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),                // 211: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),             // 212: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),          // 213: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),            // 214: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),          // 215: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),            // 216: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),           // 217: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),        // 218: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),          // 219: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),           // 220: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),              // 221: redoubt.admin.v1.RunCheckRequest
-	(*BisectRequest)(nil),                // 222: redoubt.admin.v1.BisectRequest
-	(*ListChecksRequest)(nil),            // 223: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),              // 224: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),            // 225: redoubt.admin.v1.RemoveDiskRequest
-	(*ShareDiskRequest)(nil),             // 226: redoubt.admin.v1.ShareDiskRequest
-	(*UnshareDiskRequest)(nil),           // 227: redoubt.admin.v1.UnshareDiskRequest
-	(*CheckSharingRequest)(nil),          // 228: redoubt.admin.v1.CheckSharingRequest
-	(*SetMachineRequest)(nil),            // 229: redoubt.admin.v1.SetMachineRequest
-	(*ProbeMachineRequest)(nil),          // 230: redoubt.admin.v1.ProbeMachineRequest
-	(*ListMachinesRequest)(nil),          // 231: redoubt.admin.v1.ListMachinesRequest
-	(*ProtectMachineRequest)(nil),        // 232: redoubt.admin.v1.ProtectMachineRequest
-	(*ReleaseMachineRequest)(nil),        // 233: redoubt.admin.v1.ReleaseMachineRequest
-	(*ListHostDisksRequest)(nil),         // 234: redoubt.admin.v1.ListHostDisksRequest
-	(*CreateGroupRequest)(nil),           // 235: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),           // 236: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),           // 237: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),             // 238: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),           // 239: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),            // 240: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),           // 241: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),             // 242: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),           // 243: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                  // 244: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),            // 245: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),       // 246: redoubt.admin.v1.RotateAuthorityRequest
-	(*GetKeysRequest)(nil),               // 247: redoubt.admin.v1.GetKeysRequest
-	(*InitKeysRequest)(nil),              // 248: redoubt.admin.v1.InitKeysRequest
-	(*VerifyRecoveryKeyRequest)(nil),     // 249: redoubt.admin.v1.VerifyRecoveryKeyRequest
-	(*RotateKeysRequest)(nil),            // 250: redoubt.admin.v1.RotateKeysRequest
-	(*InviteToConsoleRequest)(nil),       // 251: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),      // 252: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*GetSiteSettingsRequest)(nil),       // 253: redoubt.admin.v1.GetSiteSettingsRequest
-	(*CheckSettingRequest)(nil),          // 254: redoubt.admin.v1.CheckSettingRequest
-	(*PutPolicyRequest)(nil),             // 255: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),         // 256: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),             // 257: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),          // 258: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),          // 259: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),         // 260: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),          // 261: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),             // 262: redoubt.admin.v1.LabelHostRequest
-	(*EditPoliciesRequest)(nil),          // 263: redoubt.admin.v1.EditPoliciesRequest
-	(*PutPlanRequest)(nil),               // 264: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),          // 265: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),             // 266: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),               // 267: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),            // 268: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),             // 269: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),            // 270: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),       // 271: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),         // 272: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),         // 273: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),        // 274: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),           // 275: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),         // 276: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),      // 277: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),        // 278: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),            // 279: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),          // 280: redoubt.admin.v1.GetTimelineResponse
-	(*ListSuspicionsResponse)(nil),       // 281: redoubt.admin.v1.ListSuspicionsResponse
-	(*CloseSuspicionResponse)(nil),       // 282: redoubt.admin.v1.CloseSuspicionResponse
-	(*ResolvePointResponse)(nil),         // 283: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),            // 284: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),             // 285: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),     // 286: redoubt.admin.v1.ListFileVersionsResponse
-	(*RestoreFilesResponse)(nil),         // 287: redoubt.admin.v1.RestoreFilesResponse
-	(*ListEventsResponse)(nil),           // 288: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),         // 289: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),         // 290: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),        // 291: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),   // 292: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),         // 293: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),         // 294: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),        // 295: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),          // 296: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil),  // 297: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),        // 298: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),       // 299: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),              // 300: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),        // 301: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),        // 302: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),      // 303: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                 // 304: redoubt.admin.v1.LockSettings
-	(*GetSafeguardsResponse)(nil),        // 305: redoubt.admin.v1.GetSafeguardsResponse
-	(*SetSafeguardsResponse)(nil),        // 306: redoubt.admin.v1.SetSafeguardsResponse
-	(*ListRequestsResponse)(nil),         // 307: redoubt.admin.v1.ListRequestsResponse
-	(*ApproveRequestResponse)(nil),       // 308: redoubt.admin.v1.ApproveRequestResponse
-	(*CancelRequestResponse)(nil),        // 309: redoubt.admin.v1.CancelRequestResponse
-	(*ResynchroniseResponse)(nil),        // 310: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),              // 311: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),           // 312: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),            // 313: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),           // 314: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),      // 315: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),   // 316: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),       // 317: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),           // 318: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),           // 319: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),        // 320: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),           // 321: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),         // 322: redoubt.admin.v1.ArchivePointResponse
-	(*ConnectVCenterResponse)(nil),       // 323: redoubt.admin.v1.ConnectVCenterResponse
-	(*DisconnectVCenterResponse)(nil),    // 324: redoubt.admin.v1.DisconnectVCenterResponse
-	(*GetVCenterResponse)(nil),           // 325: redoubt.admin.v1.GetVCenterResponse
-	(*ForgetVCenterMatchResponse)(nil),   // 326: redoubt.admin.v1.ForgetVCenterMatchResponse
-	(*ListVCenterMachinesResponse)(nil),  // 327: redoubt.admin.v1.ListVCenterMachinesResponse
-	(*DropSpoolResponse)(nil),            // 328: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),           // 329: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),           // 330: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),               // 331: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),            // 332: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),      // 333: redoubt.admin.v1.PlannedFailoverResponse
-	(*PreviewCallResponse)(nil),          // 334: redoubt.admin.v1.PreviewCallResponse
-	(*DiagnoseResponse)(nil),             // 335: redoubt.admin.v1.DiagnoseResponse
-	(*DismissChecklistItemResponse)(nil), // 336: redoubt.admin.v1.DismissChecklistItemResponse
-	(*ListJobsResponse)(nil),             // 337: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),               // 338: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),            // 339: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),         // 340: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),           // 341: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),         // 342: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),           // 343: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),          // 344: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),       // 345: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),         // 346: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),          // 347: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),             // 348: redoubt.admin.v1.RunCheckResponse
-	(*BisectResponse)(nil),               // 349: redoubt.admin.v1.BisectResponse
-	(*ListChecksResponse)(nil),           // 350: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),             // 351: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),           // 352: redoubt.admin.v1.RemoveDiskResponse
-	(*ShareDiskResponse)(nil),            // 353: redoubt.admin.v1.ShareDiskResponse
-	(*UnshareDiskResponse)(nil),          // 354: redoubt.admin.v1.UnshareDiskResponse
-	(*CheckSharingResponse)(nil),         // 355: redoubt.admin.v1.CheckSharingResponse
-	(*SetMachineResponse)(nil),           // 356: redoubt.admin.v1.SetMachineResponse
-	(*ProbeMachineResponse)(nil),         // 357: redoubt.admin.v1.ProbeMachineResponse
-	(*ListMachinesResponse)(nil),         // 358: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),       // 359: redoubt.admin.v1.ProtectMachineResponse
-	(*ListHostDisksResponse)(nil),        // 360: redoubt.admin.v1.ListHostDisksResponse
-	(*CreateGroupResponse)(nil),          // 361: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),          // 362: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),          // 363: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),            // 364: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),          // 365: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),           // 366: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),          // 367: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),            // 368: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                 // 369: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),      // 370: redoubt.admin.v1.RotateAuthorityResponse
-	(*GetKeysResponse)(nil),              // 371: redoubt.admin.v1.GetKeysResponse
-	(*InitKeysResponse)(nil),             // 372: redoubt.admin.v1.InitKeysResponse
-	(*VerifyRecoveryKeyResponse)(nil),    // 373: redoubt.admin.v1.VerifyRecoveryKeyResponse
-	(*RotateKeysResponse)(nil),           // 374: redoubt.admin.v1.RotateKeysResponse
-	(*InviteToConsoleResponse)(nil),      // 375: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),     // 376: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*GetSiteSettingsResponse)(nil),      // 377: redoubt.admin.v1.GetSiteSettingsResponse
-	(*CheckSettingResponse)(nil),         // 378: redoubt.admin.v1.CheckSettingResponse
-	(*PutPolicyResponse)(nil),            // 379: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),        // 380: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),            // 381: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),         // 382: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),         // 383: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),        // 384: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),         // 385: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),            // 386: redoubt.admin.v1.LabelHostResponse
-	(*EditPoliciesResponse)(nil),         // 387: redoubt.admin.v1.EditPoliciesResponse
-	(*PutPlanResponse)(nil),              // 388: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),         // 389: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),            // 390: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),              // 391: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),           // 392: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),            // 393: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),           // 394: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),      // 395: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),        // 396: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),        // 397: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),       // 398: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),          // 399: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),        // 400: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),     // 401: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*UnlockSeedRequest)(nil),            // 203: redoubt.admin.v1.UnlockSeedRequest
+	(*ImportSeedRequest)(nil),            // 204: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),                // 205: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),             // 206: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),       // 207: redoubt.admin.v1.PlannedFailoverRequest
+	(*PreviewCallRequest)(nil),           // 208: redoubt.admin.v1.PreviewCallRequest
+	(*DiagnoseRequest)(nil),              // 209: redoubt.admin.v1.DiagnoseRequest
+	(*DismissChecklistItemRequest)(nil),  // 210: redoubt.admin.v1.DismissChecklistItemRequest
+	(*ListJobsRequest)(nil),              // 211: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),                // 212: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),             // 213: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),          // 214: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),            // 215: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),          // 216: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),            // 217: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),           // 218: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),        // 219: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),          // 220: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),           // 221: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),              // 222: redoubt.admin.v1.RunCheckRequest
+	(*BisectRequest)(nil),                // 223: redoubt.admin.v1.BisectRequest
+	(*ListChecksRequest)(nil),            // 224: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),              // 225: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),            // 226: redoubt.admin.v1.RemoveDiskRequest
+	(*ShareDiskRequest)(nil),             // 227: redoubt.admin.v1.ShareDiskRequest
+	(*UnshareDiskRequest)(nil),           // 228: redoubt.admin.v1.UnshareDiskRequest
+	(*CheckSharingRequest)(nil),          // 229: redoubt.admin.v1.CheckSharingRequest
+	(*SetMachineRequest)(nil),            // 230: redoubt.admin.v1.SetMachineRequest
+	(*ProbeMachineRequest)(nil),          // 231: redoubt.admin.v1.ProbeMachineRequest
+	(*ListMachinesRequest)(nil),          // 232: redoubt.admin.v1.ListMachinesRequest
+	(*ProtectMachineRequest)(nil),        // 233: redoubt.admin.v1.ProtectMachineRequest
+	(*ReleaseMachineRequest)(nil),        // 234: redoubt.admin.v1.ReleaseMachineRequest
+	(*ListHostDisksRequest)(nil),         // 235: redoubt.admin.v1.ListHostDisksRequest
+	(*CreateGroupRequest)(nil),           // 236: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),           // 237: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),           // 238: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),             // 239: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),           // 240: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),            // 241: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),           // 242: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),             // 243: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),           // 244: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                  // 245: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),            // 246: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),       // 247: redoubt.admin.v1.RotateAuthorityRequest
+	(*GetKeysRequest)(nil),               // 248: redoubt.admin.v1.GetKeysRequest
+	(*InitKeysRequest)(nil),              // 249: redoubt.admin.v1.InitKeysRequest
+	(*VerifyRecoveryKeyRequest)(nil),     // 250: redoubt.admin.v1.VerifyRecoveryKeyRequest
+	(*RotateKeysRequest)(nil),            // 251: redoubt.admin.v1.RotateKeysRequest
+	(*InviteToConsoleRequest)(nil),       // 252: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),      // 253: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*GetSiteSettingsRequest)(nil),       // 254: redoubt.admin.v1.GetSiteSettingsRequest
+	(*CheckSettingRequest)(nil),          // 255: redoubt.admin.v1.CheckSettingRequest
+	(*PutPolicyRequest)(nil),             // 256: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),         // 257: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),             // 258: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),          // 259: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),          // 260: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),         // 261: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),          // 262: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),             // 263: redoubt.admin.v1.LabelHostRequest
+	(*EditPoliciesRequest)(nil),          // 264: redoubt.admin.v1.EditPoliciesRequest
+	(*PutPlanRequest)(nil),               // 265: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),          // 266: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),             // 267: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),               // 268: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),            // 269: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),             // 270: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),            // 271: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),       // 272: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),         // 273: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),         // 274: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),        // 275: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),           // 276: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),         // 277: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),      // 278: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),        // 279: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),            // 280: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),          // 281: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),       // 282: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),       // 283: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),         // 284: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),            // 285: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),             // 286: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),     // 287: redoubt.admin.v1.ListFileVersionsResponse
+	(*RestoreFilesResponse)(nil),         // 288: redoubt.admin.v1.RestoreFilesResponse
+	(*ListEventsResponse)(nil),           // 289: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),         // 290: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),         // 291: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),        // 292: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),   // 293: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),         // 294: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),         // 295: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),        // 296: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),          // 297: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil),  // 298: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),        // 299: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),       // 300: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),              // 301: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),        // 302: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),        // 303: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),      // 304: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                 // 305: redoubt.admin.v1.LockSettings
+	(*GetSafeguardsResponse)(nil),        // 306: redoubt.admin.v1.GetSafeguardsResponse
+	(*SetSafeguardsResponse)(nil),        // 307: redoubt.admin.v1.SetSafeguardsResponse
+	(*ListRequestsResponse)(nil),         // 308: redoubt.admin.v1.ListRequestsResponse
+	(*ApproveRequestResponse)(nil),       // 309: redoubt.admin.v1.ApproveRequestResponse
+	(*CancelRequestResponse)(nil),        // 310: redoubt.admin.v1.CancelRequestResponse
+	(*ResynchroniseResponse)(nil),        // 311: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),              // 312: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),           // 313: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),            // 314: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),           // 315: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),      // 316: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),   // 317: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),       // 318: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),           // 319: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),           // 320: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),        // 321: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),           // 322: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),         // 323: redoubt.admin.v1.ArchivePointResponse
+	(*ConnectVCenterResponse)(nil),       // 324: redoubt.admin.v1.ConnectVCenterResponse
+	(*DisconnectVCenterResponse)(nil),    // 325: redoubt.admin.v1.DisconnectVCenterResponse
+	(*GetVCenterResponse)(nil),           // 326: redoubt.admin.v1.GetVCenterResponse
+	(*ForgetVCenterMatchResponse)(nil),   // 327: redoubt.admin.v1.ForgetVCenterMatchResponse
+	(*ListVCenterMachinesResponse)(nil),  // 328: redoubt.admin.v1.ListVCenterMachinesResponse
+	(*DropSpoolResponse)(nil),            // 329: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),           // 330: redoubt.admin.v1.ExportSeedResponse
+	(*UnlockSeedResponse)(nil),           // 331: redoubt.admin.v1.UnlockSeedResponse
+	(*ImportSeedResponse)(nil),           // 332: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),               // 333: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),            // 334: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),      // 335: redoubt.admin.v1.PlannedFailoverResponse
+	(*PreviewCallResponse)(nil),          // 336: redoubt.admin.v1.PreviewCallResponse
+	(*DiagnoseResponse)(nil),             // 337: redoubt.admin.v1.DiagnoseResponse
+	(*DismissChecklistItemResponse)(nil), // 338: redoubt.admin.v1.DismissChecklistItemResponse
+	(*ListJobsResponse)(nil),             // 339: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),               // 340: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),            // 341: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),         // 342: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),           // 343: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),         // 344: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),           // 345: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),          // 346: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),       // 347: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),         // 348: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),          // 349: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),             // 350: redoubt.admin.v1.RunCheckResponse
+	(*BisectResponse)(nil),               // 351: redoubt.admin.v1.BisectResponse
+	(*ListChecksResponse)(nil),           // 352: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),             // 353: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),           // 354: redoubt.admin.v1.RemoveDiskResponse
+	(*ShareDiskResponse)(nil),            // 355: redoubt.admin.v1.ShareDiskResponse
+	(*UnshareDiskResponse)(nil),          // 356: redoubt.admin.v1.UnshareDiskResponse
+	(*CheckSharingResponse)(nil),         // 357: redoubt.admin.v1.CheckSharingResponse
+	(*SetMachineResponse)(nil),           // 358: redoubt.admin.v1.SetMachineResponse
+	(*ProbeMachineResponse)(nil),         // 359: redoubt.admin.v1.ProbeMachineResponse
+	(*ListMachinesResponse)(nil),         // 360: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),       // 361: redoubt.admin.v1.ProtectMachineResponse
+	(*ListHostDisksResponse)(nil),        // 362: redoubt.admin.v1.ListHostDisksResponse
+	(*CreateGroupResponse)(nil),          // 363: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),          // 364: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),          // 365: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),            // 366: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),          // 367: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 368: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),          // 369: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),            // 370: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                 // 371: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),      // 372: redoubt.admin.v1.RotateAuthorityResponse
+	(*GetKeysResponse)(nil),              // 373: redoubt.admin.v1.GetKeysResponse
+	(*InitKeysResponse)(nil),             // 374: redoubt.admin.v1.InitKeysResponse
+	(*VerifyRecoveryKeyResponse)(nil),    // 375: redoubt.admin.v1.VerifyRecoveryKeyResponse
+	(*RotateKeysResponse)(nil),           // 376: redoubt.admin.v1.RotateKeysResponse
+	(*InviteToConsoleResponse)(nil),      // 377: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),     // 378: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*GetSiteSettingsResponse)(nil),      // 379: redoubt.admin.v1.GetSiteSettingsResponse
+	(*CheckSettingResponse)(nil),         // 380: redoubt.admin.v1.CheckSettingResponse
+	(*PutPolicyResponse)(nil),            // 381: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),        // 382: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),            // 383: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),         // 384: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),         // 385: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),        // 386: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),         // 387: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),            // 388: redoubt.admin.v1.LabelHostResponse
+	(*EditPoliciesResponse)(nil),         // 389: redoubt.admin.v1.EditPoliciesResponse
+	(*PutPlanResponse)(nil),              // 390: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),         // 391: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),            // 392: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),              // 393: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),           // 394: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),            // 395: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),           // 396: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),      // 397: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),        // 398: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),        // 399: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),       // 400: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),          // 401: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),        // 402: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),     // 403: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	117, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -11474,259 +11478,261 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	200, // 268: redoubt.admin.v1.AdminService.ListVCenterMachines:input_type -> redoubt.admin.v1.ListVCenterMachinesRequest
 	201, // 269: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
 	202, // 270: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	203, // 271: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	204, // 272: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	205, // 273: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	88,  // 274: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	89,  // 275: redoubt.admin.v1.AdminService.StartVMFailback:input_type -> redoubt.admin.v1.StartVMFailbackRequest
-	93,  // 276: redoubt.admin.v1.AdminService.Rollback:input_type -> redoubt.admin.v1.RollbackRequest
-	206, // 277: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	96,  // 278: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
-	207, // 279: redoubt.admin.v1.AdminService.PreviewCall:input_type -> redoubt.admin.v1.PreviewCallRequest
-	208, // 280: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
-	209, // 281: redoubt.admin.v1.AdminService.DismissChecklistItem:input_type -> redoubt.admin.v1.DismissChecklistItemRequest
-	99,  // 282: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
-	210, // 283: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	211, // 284: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	212, // 285: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	213, // 286: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	214, // 287: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	215, // 288: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	216, // 289: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	217, // 290: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	218, // 291: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	219, // 292: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	220, // 293: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	221, // 294: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	222, // 295: redoubt.admin.v1.AdminService.Bisect:input_type -> redoubt.admin.v1.BisectRequest
-	223, // 296: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	224, // 297: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	225, // 298: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	226, // 299: redoubt.admin.v1.AdminService.ShareDisk:input_type -> redoubt.admin.v1.ShareDiskRequest
-	227, // 300: redoubt.admin.v1.AdminService.UnshareDisk:input_type -> redoubt.admin.v1.UnshareDiskRequest
-	228, // 301: redoubt.admin.v1.AdminService.CheckSharing:input_type -> redoubt.admin.v1.CheckSharingRequest
-	229, // 302: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	230, // 303: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
-	231, // 304: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
-	232, // 305: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	233, // 306: redoubt.admin.v1.AdminService.ReleaseMachine:input_type -> redoubt.admin.v1.ReleaseMachineRequest
-	234, // 307: redoubt.admin.v1.AdminService.ListHostDisks:input_type -> redoubt.admin.v1.ListHostDisksRequest
-	235, // 308: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	236, // 309: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	237, // 310: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	238, // 311: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	239, // 312: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	240, // 313: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	241, // 314: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	242, // 315: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	243, // 316: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	244, // 317: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	245, // 318: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	244, // 319: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	244, // 320: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	246, // 321: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	247, // 322: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
-	248, // 323: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
-	249, // 324: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
-	250, // 325: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
-	251, // 326: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	252, // 327: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	101, // 328: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	103, // 329: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	105, // 330: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	107, // 331: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	253, // 332: redoubt.admin.v1.AdminService.GetSiteSettings:input_type -> redoubt.admin.v1.GetSiteSettingsRequest
-	254, // 333: redoubt.admin.v1.AdminService.CheckSetting:input_type -> redoubt.admin.v1.CheckSettingRequest
-	255, // 334: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	256, // 335: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	257, // 336: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	258, // 337: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	259, // 338: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	260, // 339: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	261, // 340: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	262, // 341: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	263, // 342: redoubt.admin.v1.AdminService.EditPolicies:input_type -> redoubt.admin.v1.EditPoliciesRequest
-	264, // 343: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	265, // 344: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	266, // 345: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	267, // 346: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	268, // 347: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	269, // 348: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	270, // 349: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	271, // 350: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	272, // 351: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	273, // 352: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	274, // 353: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	275, // 354: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	276, // 355: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	277, // 356: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 357: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	37,  // 358: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 359: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	278, // 360: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	279, // 361: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	280, // 362: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	281, // 363: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
-	282, // 364: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
-	283, // 365: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	284, // 366: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	67,  // 367: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	285, // 368: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	286, // 369: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	287, // 370: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
-	42,  // 371: redoubt.admin.v1.AdminService.KeepLiveFiles:output_type -> redoubt.admin.v1.KeepLiveFilesResponse
-	288, // 372: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	289, // 373: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	290, // 374: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	291, // 375: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	292, // 376: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	63,  // 377: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	110, // 378: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	293, // 379: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	294, // 380: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	295, // 381: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	296, // 382: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	297, // 383: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	298, // 384: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	40,  // 385: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	299, // 386: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	300, // 387: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	301, // 388: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	46,  // 389: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	49,  // 390: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	51,  // 391: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	302, // 392: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	303, // 393: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	304, // 394: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	304, // 395: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	53,  // 396: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	55,  // 397: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	57,  // 398: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	61,  // 399: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	59,  // 400: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
-	305, // 401: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
-	306, // 402: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
-	307, // 403: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
-	308, // 404: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
-	309, // 405: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
-	72,  // 406: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	74,  // 407: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	76,  // 408: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	78,  // 409: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	80,  // 410: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	82,  // 411: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
-	85,  // 412: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	87,  // 413: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	23,  // 414: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	67,  // 415: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	310, // 416: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	311, // 417: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	312, // 418: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	313, // 419: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	314, // 420: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	315, // 421: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	316, // 422: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	317, // 423: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	318, // 424: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	319, // 425: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	320, // 426: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	321, // 427: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	322, // 428: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	323, // 429: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
-	324, // 430: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
-	325, // 431: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
-	326, // 432: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
-	327, // 433: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
-	328, // 434: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	329, // 435: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	330, // 436: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	331, // 437: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	332, // 438: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	95,  // 439: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	90,  // 440: redoubt.admin.v1.AdminService.StartVMFailback:output_type -> redoubt.admin.v1.StartVMFailbackResponse
-	94,  // 441: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
-	333, // 442: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	97,  // 443: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	334, // 444: redoubt.admin.v1.AdminService.PreviewCall:output_type -> redoubt.admin.v1.PreviewCallResponse
-	335, // 445: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	336, // 446: redoubt.admin.v1.AdminService.DismissChecklistItem:output_type -> redoubt.admin.v1.DismissChecklistItemResponse
-	100, // 447: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	337, // 448: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	338, // 449: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	339, // 450: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	340, // 451: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	341, // 452: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	342, // 453: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	343, // 454: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	344, // 455: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	345, // 456: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	346, // 457: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	347, // 458: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	348, // 459: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	349, // 460: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
-	350, // 461: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	351, // 462: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	352, // 463: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	353, // 464: redoubt.admin.v1.AdminService.ShareDisk:output_type -> redoubt.admin.v1.ShareDiskResponse
-	354, // 465: redoubt.admin.v1.AdminService.UnshareDisk:output_type -> redoubt.admin.v1.UnshareDiskResponse
-	355, // 466: redoubt.admin.v1.AdminService.CheckSharing:output_type -> redoubt.admin.v1.CheckSharingResponse
-	356, // 467: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	357, // 468: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
-	358, // 469: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	359, // 470: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	359, // 471: redoubt.admin.v1.AdminService.ReleaseMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	360, // 472: redoubt.admin.v1.AdminService.ListHostDisks:output_type -> redoubt.admin.v1.ListHostDisksResponse
-	361, // 473: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	362, // 474: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	363, // 475: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	364, // 476: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	365, // 477: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	366, // 478: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	367, // 479: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	368, // 480: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	369, // 481: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	369, // 482: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	369, // 483: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	369, // 484: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	369, // 485: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	370, // 486: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	371, // 487: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
-	372, // 488: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
-	373, // 489: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
-	374, // 490: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
-	375, // 491: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	376, // 492: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	102, // 493: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	104, // 494: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	106, // 495: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	108, // 496: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	377, // 497: redoubt.admin.v1.AdminService.GetSiteSettings:output_type -> redoubt.admin.v1.GetSiteSettingsResponse
-	378, // 498: redoubt.admin.v1.AdminService.CheckSetting:output_type -> redoubt.admin.v1.CheckSettingResponse
-	379, // 499: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	380, // 500: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	381, // 501: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	382, // 502: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	383, // 503: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	384, // 504: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	385, // 505: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	386, // 506: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	387, // 507: redoubt.admin.v1.AdminService.EditPolicies:output_type -> redoubt.admin.v1.EditPoliciesResponse
-	388, // 508: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	389, // 509: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	390, // 510: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	391, // 511: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	392, // 512: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	393, // 513: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	394, // 514: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	395, // 515: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	396, // 516: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	397, // 517: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	398, // 518: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	399, // 519: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	400, // 520: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	401, // 521: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	357, // [357:522] is the sub-list for method output_type
-	192, // [192:357] is the sub-list for method input_type
+	203, // 271: redoubt.admin.v1.AdminService.UnlockSeed:input_type -> redoubt.admin.v1.UnlockSeedRequest
+	204, // 272: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	205, // 273: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	206, // 274: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	88,  // 275: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	89,  // 276: redoubt.admin.v1.AdminService.StartVMFailback:input_type -> redoubt.admin.v1.StartVMFailbackRequest
+	93,  // 277: redoubt.admin.v1.AdminService.Rollback:input_type -> redoubt.admin.v1.RollbackRequest
+	207, // 278: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	96,  // 279: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
+	208, // 280: redoubt.admin.v1.AdminService.PreviewCall:input_type -> redoubt.admin.v1.PreviewCallRequest
+	209, // 281: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
+	210, // 282: redoubt.admin.v1.AdminService.DismissChecklistItem:input_type -> redoubt.admin.v1.DismissChecklistItemRequest
+	99,  // 283: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
+	211, // 284: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	212, // 285: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	213, // 286: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	214, // 287: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	215, // 288: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	216, // 289: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	217, // 290: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	218, // 291: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	219, // 292: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	220, // 293: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	221, // 294: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	222, // 295: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	223, // 296: redoubt.admin.v1.AdminService.Bisect:input_type -> redoubt.admin.v1.BisectRequest
+	224, // 297: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	225, // 298: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	226, // 299: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	227, // 300: redoubt.admin.v1.AdminService.ShareDisk:input_type -> redoubt.admin.v1.ShareDiskRequest
+	228, // 301: redoubt.admin.v1.AdminService.UnshareDisk:input_type -> redoubt.admin.v1.UnshareDiskRequest
+	229, // 302: redoubt.admin.v1.AdminService.CheckSharing:input_type -> redoubt.admin.v1.CheckSharingRequest
+	230, // 303: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	231, // 304: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
+	232, // 305: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
+	233, // 306: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
+	234, // 307: redoubt.admin.v1.AdminService.ReleaseMachine:input_type -> redoubt.admin.v1.ReleaseMachineRequest
+	235, // 308: redoubt.admin.v1.AdminService.ListHostDisks:input_type -> redoubt.admin.v1.ListHostDisksRequest
+	236, // 309: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	237, // 310: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	238, // 311: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	239, // 312: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	240, // 313: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	241, // 314: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	242, // 315: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	243, // 316: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	244, // 317: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	245, // 318: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	246, // 319: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	245, // 320: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	245, // 321: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	247, // 322: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	248, // 323: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
+	249, // 324: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
+	250, // 325: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
+	251, // 326: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
+	252, // 327: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	253, // 328: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	101, // 329: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	103, // 330: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	105, // 331: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	107, // 332: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	254, // 333: redoubt.admin.v1.AdminService.GetSiteSettings:input_type -> redoubt.admin.v1.GetSiteSettingsRequest
+	255, // 334: redoubt.admin.v1.AdminService.CheckSetting:input_type -> redoubt.admin.v1.CheckSettingRequest
+	256, // 335: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	257, // 336: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	258, // 337: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	259, // 338: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	260, // 339: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	261, // 340: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	262, // 341: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	263, // 342: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	264, // 343: redoubt.admin.v1.AdminService.EditPolicies:input_type -> redoubt.admin.v1.EditPoliciesRequest
+	265, // 344: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	266, // 345: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	267, // 346: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	268, // 347: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	269, // 348: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	270, // 349: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	271, // 350: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	272, // 351: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	273, // 352: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	274, // 353: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	275, // 354: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	276, // 355: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	277, // 356: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	278, // 357: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 358: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	37,  // 359: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 360: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	279, // 361: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	280, // 362: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	281, // 363: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	282, // 364: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	283, // 365: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	284, // 366: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	285, // 367: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	67,  // 368: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	286, // 369: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	287, // 370: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	288, // 371: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
+	42,  // 372: redoubt.admin.v1.AdminService.KeepLiveFiles:output_type -> redoubt.admin.v1.KeepLiveFilesResponse
+	289, // 373: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	290, // 374: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	291, // 375: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	292, // 376: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	293, // 377: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	63,  // 378: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	110, // 379: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	294, // 380: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	295, // 381: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	296, // 382: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	297, // 383: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	298, // 384: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	299, // 385: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	40,  // 386: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	300, // 387: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	301, // 388: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	302, // 389: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	46,  // 390: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	49,  // 391: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	51,  // 392: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	303, // 393: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	304, // 394: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	305, // 395: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	305, // 396: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	53,  // 397: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	55,  // 398: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	57,  // 399: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	61,  // 400: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	59,  // 401: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
+	306, // 402: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
+	307, // 403: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
+	308, // 404: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
+	309, // 405: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
+	310, // 406: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
+	72,  // 407: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	74,  // 408: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	76,  // 409: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	78,  // 410: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	80,  // 411: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	82,  // 412: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
+	85,  // 413: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	87,  // 414: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	23,  // 415: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	67,  // 416: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	311, // 417: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	312, // 418: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	313, // 419: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	314, // 420: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	315, // 421: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	316, // 422: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	317, // 423: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	318, // 424: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	319, // 425: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	320, // 426: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	321, // 427: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	322, // 428: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	323, // 429: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	324, // 430: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
+	325, // 431: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
+	326, // 432: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
+	327, // 433: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
+	328, // 434: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
+	329, // 435: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	330, // 436: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	331, // 437: redoubt.admin.v1.AdminService.UnlockSeed:output_type -> redoubt.admin.v1.UnlockSeedResponse
+	332, // 438: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	333, // 439: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	334, // 440: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	95,  // 441: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	90,  // 442: redoubt.admin.v1.AdminService.StartVMFailback:output_type -> redoubt.admin.v1.StartVMFailbackResponse
+	94,  // 443: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
+	335, // 444: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	97,  // 445: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	336, // 446: redoubt.admin.v1.AdminService.PreviewCall:output_type -> redoubt.admin.v1.PreviewCallResponse
+	337, // 447: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	338, // 448: redoubt.admin.v1.AdminService.DismissChecklistItem:output_type -> redoubt.admin.v1.DismissChecklistItemResponse
+	100, // 449: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	339, // 450: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	340, // 451: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	341, // 452: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	342, // 453: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	343, // 454: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	344, // 455: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	345, // 456: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	346, // 457: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	347, // 458: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	348, // 459: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	349, // 460: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	350, // 461: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	351, // 462: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
+	352, // 463: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	353, // 464: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	354, // 465: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	355, // 466: redoubt.admin.v1.AdminService.ShareDisk:output_type -> redoubt.admin.v1.ShareDiskResponse
+	356, // 467: redoubt.admin.v1.AdminService.UnshareDisk:output_type -> redoubt.admin.v1.UnshareDiskResponse
+	357, // 468: redoubt.admin.v1.AdminService.CheckSharing:output_type -> redoubt.admin.v1.CheckSharingResponse
+	358, // 469: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	359, // 470: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
+	360, // 471: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	361, // 472: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	361, // 473: redoubt.admin.v1.AdminService.ReleaseMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	362, // 474: redoubt.admin.v1.AdminService.ListHostDisks:output_type -> redoubt.admin.v1.ListHostDisksResponse
+	363, // 475: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	364, // 476: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	365, // 477: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	366, // 478: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	367, // 479: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	368, // 480: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	369, // 481: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	370, // 482: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	371, // 483: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	371, // 484: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	371, // 485: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	371, // 486: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	371, // 487: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	372, // 488: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	373, // 489: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
+	374, // 490: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
+	375, // 491: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
+	376, // 492: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
+	377, // 493: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	378, // 494: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	102, // 495: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	104, // 496: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	106, // 497: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	108, // 498: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	379, // 499: redoubt.admin.v1.AdminService.GetSiteSettings:output_type -> redoubt.admin.v1.GetSiteSettingsResponse
+	380, // 500: redoubt.admin.v1.AdminService.CheckSetting:output_type -> redoubt.admin.v1.CheckSettingResponse
+	381, // 501: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	382, // 502: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	383, // 503: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	384, // 504: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	385, // 505: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	386, // 506: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	387, // 507: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	388, // 508: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	389, // 509: redoubt.admin.v1.AdminService.EditPolicies:output_type -> redoubt.admin.v1.EditPoliciesResponse
+	390, // 510: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	391, // 511: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	392, // 512: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	393, // 513: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	394, // 514: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	395, // 515: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	396, // 516: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	397, // 517: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	398, // 518: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	399, // 519: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	400, // 520: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	401, // 521: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	402, // 522: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	403, // 523: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	358, // [358:524] is the sub-list for method output_type
+	192, // [192:358] is the sub-list for method input_type
 	192, // [192:192] is the sub-list for extension type_name
 	192, // [192:192] is the sub-list for extension extendee
 	0,   // [0:192] is the sub-list for field type_name

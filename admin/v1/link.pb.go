@@ -521,22 +521,126 @@ func (x *ExportSeedResponse) GetData() []byte {
 	return nil
 }
 
+type UnlockSeedRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`                                   // as the seed's header has it
+	HeaderSha256  []byte                 `protobuf:"bytes,2,opt,name=header_sha256,json=headerSha256,proto3" json:"header_sha256,omitempty"` // of the body of the seed's header frame
+	LockedKey     []byte                 `protobuf:"bytes,3,opt,name=locked_key,json=lockedKey,proto3" json:"locked_key,omitempty"`          // the body of its key frame
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnlockSeedRequest) Reset() {
+	*x = UnlockSeedRequest{}
+	mi := &file_admin_v1_link_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnlockSeedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnlockSeedRequest) ProtoMessage() {}
+
+func (x *UnlockSeedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_link_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnlockSeedRequest.ProtoReflect.Descriptor instead.
+func (*UnlockSeedRequest) Descriptor() ([]byte, []int) {
+	return file_admin_v1_link_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *UnlockSeedRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *UnlockSeedRequest) GetHeaderSha256() []byte {
+	if x != nil {
+		return x.HeaderSha256
+	}
+	return nil
+}
+
+func (x *UnlockSeedRequest) GetLockedKey() []byte {
+	if x != nil {
+		return x.LockedKey
+	}
+	return nil
+}
+
+type UnlockSeedResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // decrypts the deltas of this seed only
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnlockSeedResponse) Reset() {
+	*x = UnlockSeedResponse{}
+	mi := &file_admin_v1_link_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnlockSeedResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnlockSeedResponse) ProtoMessage() {}
+
+func (x *UnlockSeedResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_link_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnlockSeedResponse.ProtoReflect.Descriptor instead.
+func (*UnlockSeedResponse) Descriptor() ([]byte, []int) {
+	return file_admin_v1_link_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *UnlockSeedResponse) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
 // ImportSeedRequest is a step of an import, and may be repeated. The first one has no deltas.
 type ImportSeedRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"` // these three as the seed's header has them
 	Uuid          string                 `protobuf:"bytes,2,opt,name=uuid,proto3" json:"uuid,omitempty"`
 	Id            string                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
-	First         uint64                 `protobuf:"varint,4,opt,name=first,proto3" json:"first,omitempty"` // number of the first of deltas, from 0
-	Deltas        [][]byte               `protobuf:"bytes,5,rep,name=deltas,proto3" json:"deltas,omitempty"`
-	Last          bool                   `protobuf:"varint,6,opt,name=last,proto3" json:"last,omitempty"` // the source compares its disks after this one
+	First         uint64                 `protobuf:"varint,4,opt,name=first,proto3" json:"first,omitempty"`  // number of the first of deltas, from 0
+	Deltas        [][]byte               `protobuf:"bytes,5,rep,name=deltas,proto3" json:"deltas,omitempty"` // decrypted
+	Last          bool                   `protobuf:"varint,6,opt,name=last,proto3" json:"last,omitempty"`    // the source compares its disks after this one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ImportSeedRequest) Reset() {
 	*x = ImportSeedRequest{}
-	mi := &file_admin_v1_link_proto_msgTypes[10]
+	mi := &file_admin_v1_link_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -548,7 +652,7 @@ func (x *ImportSeedRequest) String() string {
 func (*ImportSeedRequest) ProtoMessage() {}
 
 func (x *ImportSeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_link_proto_msgTypes[10]
+	mi := &file_admin_v1_link_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -561,7 +665,7 @@ func (x *ImportSeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportSeedRequest.ProtoReflect.Descriptor instead.
 func (*ImportSeedRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_link_proto_rawDescGZIP(), []int{10}
+	return file_admin_v1_link_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ImportSeedRequest) GetGroup() string {
@@ -616,7 +720,7 @@ type ImportSeedResponse struct {
 
 func (x *ImportSeedResponse) Reset() {
 	*x = ImportSeedResponse{}
-	mi := &file_admin_v1_link_proto_msgTypes[11]
+	mi := &file_admin_v1_link_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -628,7 +732,7 @@ func (x *ImportSeedResponse) String() string {
 func (*ImportSeedResponse) ProtoMessage() {}
 
 func (x *ImportSeedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_link_proto_msgTypes[11]
+	mi := &file_admin_v1_link_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -641,7 +745,7 @@ func (x *ImportSeedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportSeedResponse.ProtoReflect.Descriptor instead.
 func (*ImportSeedResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_link_proto_rawDescGZIP(), []int{11}
+	return file_admin_v1_link_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ImportSeedResponse) GetStored() uint64 {
@@ -696,7 +800,14 @@ const file_admin_v1_link_proto_rawDesc = "" +
 	"\x11ExportSeedRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"(\n" +
 	"\x12ExportSeedResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\x8f\x01\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"m\n" +
+	"\x11UnlockSeedRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12#\n" +
+	"\rheader_sha256\x18\x02 \x01(\fR\fheaderSha256\x12\x1d\n" +
+	"\n" +
+	"locked_key\x18\x03 \x01(\fR\tlockedKey\"+\n" +
+	"\x12UnlockSeedResponse\x12\x15\n" +
+	"\x03key\x18\x01 \x01(\fB\x03\x80\x01\x01R\x03key\"\x8f\x01\n" +
 	"\x11ImportSeedRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\tR\x04uuid\x12\x0e\n" +
@@ -720,7 +831,7 @@ func file_admin_v1_link_proto_rawDescGZIP() []byte {
 	return file_admin_v1_link_proto_rawDescData
 }
 
-var file_admin_v1_link_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_admin_v1_link_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_admin_v1_link_proto_goTypes = []any{
 	(*LinkLimit)(nil),          // 0: redoubt.admin.v1.LinkLimit
 	(*SetLinkRequest)(nil),     // 1: redoubt.admin.v1.SetLinkRequest
@@ -732,14 +843,16 @@ var file_admin_v1_link_proto_goTypes = []any{
 	(*Delays)(nil),             // 7: redoubt.admin.v1.Delays
 	(*ExportSeedRequest)(nil),  // 8: redoubt.admin.v1.ExportSeedRequest
 	(*ExportSeedResponse)(nil), // 9: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedRequest)(nil),  // 10: redoubt.admin.v1.ImportSeedRequest
-	(*ImportSeedResponse)(nil), // 11: redoubt.admin.v1.ImportSeedResponse
-	nil,                        // 12: redoubt.admin.v1.LinkLimit.LabelsEntry
-	nil,                        // 13: redoubt.admin.v1.SetLinkRequest.LabelsEntry
+	(*UnlockSeedRequest)(nil),  // 10: redoubt.admin.v1.UnlockSeedRequest
+	(*UnlockSeedResponse)(nil), // 11: redoubt.admin.v1.UnlockSeedResponse
+	(*ImportSeedRequest)(nil),  // 12: redoubt.admin.v1.ImportSeedRequest
+	(*ImportSeedResponse)(nil), // 13: redoubt.admin.v1.ImportSeedResponse
+	nil,                        // 14: redoubt.admin.v1.LinkLimit.LabelsEntry
+	nil,                        // 15: redoubt.admin.v1.SetLinkRequest.LabelsEntry
 }
 var file_admin_v1_link_proto_depIdxs = []int32{
-	12, // 0: redoubt.admin.v1.LinkLimit.labels:type_name -> redoubt.admin.v1.LinkLimit.LabelsEntry
-	13, // 1: redoubt.admin.v1.SetLinkRequest.labels:type_name -> redoubt.admin.v1.SetLinkRequest.LabelsEntry
+	14, // 0: redoubt.admin.v1.LinkLimit.labels:type_name -> redoubt.admin.v1.LinkLimit.LabelsEntry
+	15, // 1: redoubt.admin.v1.SetLinkRequest.labels:type_name -> redoubt.admin.v1.SetLinkRequest.LabelsEntry
 	0,  // 2: redoubt.admin.v1.SetLinkResponse.links:type_name -> redoubt.admin.v1.LinkLimit
 	0,  // 3: redoubt.admin.v1.ListLinksResponse.links:type_name -> redoubt.admin.v1.LinkLimit
 	4,  // [4:4] is the sub-list for method output_type
@@ -760,7 +873,7 @@ func file_admin_v1_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_link_proto_rawDesc), len(file_admin_v1_link_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -61,7 +61,11 @@ func (a *app) seedProgress() func(bytes uint64) {
 
 func (a *app) showSeed(r *seed.Reader) error {
 	return a.show(r, func(w io.Writer) {
-		fmt.Fprintf(w, "seed of group %s on host %s, written %s: %s, the file is complete\n", r.Group, r.Source, r.Written.Format(time.RFC3339), iec(r.Bytes))
+		encryption := "not encrypted"
+		if r.Encrypted {
+			encryption = "encrypted"
+		}
+		fmt.Fprintf(w, "seed of group %s on host %s, written %s: %s, %s, the file is complete\n", r.Group, r.Source, r.Written.Format(time.RFC3339), iec(r.Bytes), encryption)
 		for _, d := range r.Disks {
 			fmt.Fprintf(w, "  disk %s, %s\n", d.Name, iec(d.Size))
 		}

@@ -13,8 +13,8 @@ import (
 func seedExportCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "export GROUP FILE", Short: "write a group's disks to a seed file, even while they are in use", Args: args("GROUP", "FILE"),
-		Long: `Run it on the host. The file is compressed, omits the disks' holes, and is not encrypted. It
-appears only when it is complete.`,
+		Long: `Run it on the host. The file is compressed, omits the disks' holes, and is encrypted so that only
+the secondary site can read it. It appears only when it is complete.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error { return a.exportSeed(c.Context(), args[0], args[1]) }),
 	}
 }
@@ -41,6 +41,9 @@ func (a *app) exportSeed(ctx context.Context, group, path string) error {
 	}
 	if err := f.Commit(); err != nil {
 		return err
+	}
+	if !r.Encrypted {
+		a.warn([]string{"the seed is not encrypted, because the secondary site has no keys or runs an older version; to encrypt it, upgrade all nodes, run redoubt key init if the site has no recovery key, and export it again"})
 	}
 	return a.showSeed(r)
 }

@@ -10,8 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/seed"
 )
@@ -60,6 +62,9 @@ const seedPart = 3
 
 // importSeed sends what the secondary does not have yet, part by part.
 func (a *app) importSeed(ctx context.Context, r *seed.Reader) (*adminv1.ImportSeedResponse, error) {
+	if err := r.Unlock(func(l *seed.Lock) (secret.Key, error) { return a.unlockSeed(ctx, l) }); err != nil {
+		return nil, err
+	}
 	part := &adminv1.ImportSeedRequest{Group: string(r.Group), Uuid: r.UUID, Id: r.ID}
 	progress := a.seedProgress()
 	for {
@@ -78,6 +83,17 @@ func (a *app) importSeed(ctx context.Context, r *seed.Reader) (*adminv1.ImportSe
 			}
 		}
 	}
+}
+
+func (a *app) unlockSeed(ctx context.Context, l *seed.Lock) (secret.Key, error) {
+	r, err := ask(ctx, a, (*admin.Client).UnlockSeed, &adminv1.UnlockSeedRequest{Group: string(l.Group), HeaderSha256: l.Digest, LockedKey: l.Key})
+	var key secret.Key
+	if errors.Is(err, redoubt.ErrVersion) {
+		return key, &redoubt.Error{Op: "decrypt the seed file of group", Object: string(l.Group), Err: redoubt.NewRemoteError("the node is too old to read encrypted seeds", redoubt.ErrVersion),
+			Hint: "upgrade the node and restart redoubtd, or import the seed on a node that has been upgraded"}
+	}
+	copy(key[:], r.GetKey()) // The reader notices a wrong key.
+	return key, err
 }
 
 // awaitFirstPoint waits for the comparison that follows an import. The node that is asked

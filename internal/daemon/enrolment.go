@@ -29,7 +29,7 @@ func followSite(n *node, tgt *targetRole) (stop func() error) {
 
 // enrolHosts has a master target let hosts in.
 func (t *targetRole) enrolHosts(n *node) {
-	t.registrar = enrol.NewRegistrar(t.node, n.cred, n.mux, t.hosts, n.log)
+	t.registrar = enrol.NewRegistrar(t.node, n.cred, t.keys.PublicKey, n.mux, t.hosts, n.log)
 	t.undo.add(inBackground(func(ctx context.Context) { t.registrar.Run(ctx, n.log) }))
 }
 

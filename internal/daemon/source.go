@@ -6,8 +6,10 @@ import (
 
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
 	"github.com/redoubt-dr/redoubt/internal/daemon/service"
+	"github.com/redoubt-dr/redoubt/internal/install/enrol"
 	"github.com/redoubt-dr/redoubt/internal/share/sharing"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/internal/vm/move"
@@ -48,6 +50,7 @@ func openSource(n *node) (*sourceRole, error) {
 	sc.Dial = policies.onContact(sc.Dial)
 	sc.Relays = n.sourceRelays()
 	n.shares = sharing.NewHost(n.sharingOptions(sc.RunDir), site.Call)
+	sc.SeedKey = func(ctx context.Context) (secret.PublicKey, error) { return enrol.PublicKey(ctx, n.cred, site.Call) }
 	sc.WithdrawShares = n.shares.Withdraw
 	sc.CheckClients = n.viaService((*service.Service).CheckHostClients)
 	registry, err := groups.Open(n.cfg, sc, policies.atStart())

@@ -229,7 +229,7 @@ var tiers = append([]*group{
 		tier: system,
 		tests: map[string]string{
 			"systest": `TestBytesOfTheCatchUp TestBytesOnTheWire TestLimitOfAGroup TestLimitOfASite TestSeedGivenUpHalfway
-				TestSeedMishaps TestSeededDiskShipsAlmostNothing`,
+				TestSeedMishaps TestSeedRevealsNothing TestSeededDiskShipsAlmostNothing`,
 		},
 		code: []string{
 			"link/", "seed/", "ship/", "compare/", "internal/disk/diskcopy/", "source/cop", "source/overflow", "target/seed.go", "target/export/reverse",

@@ -258,6 +258,8 @@ const (
 	AdminServiceDropSpoolProcedure = "/redoubt.admin.v1.AdminService/DropSpool"
 	// AdminServiceExportSeedProcedure is the fully-qualified name of the AdminService's ExportSeed RPC.
 	AdminServiceExportSeedProcedure = "/redoubt.admin.v1.AdminService/ExportSeed"
+	// AdminServiceUnlockSeedProcedure is the fully-qualified name of the AdminService's UnlockSeed RPC.
+	AdminServiceUnlockSeedProcedure = "/redoubt.admin.v1.AdminService/UnlockSeed"
 	// AdminServiceImportSeedProcedure is the fully-qualified name of the AdminService's ImportSeed RPC.
 	AdminServiceImportSeedProcedure = "/redoubt.admin.v1.AdminService/ImportSeed"
 	// AdminServiceVerifyProcedure is the fully-qualified name of the AdminService's Verify RPC.
@@ -644,6 +646,8 @@ type AdminServiceClient interface {
 	DropSpool(context.Context, *v1.DropSpoolRequest) (*v1.DropSpoolResponse, error)
 	// ExportSeed streams a group's disks as a seed. It is not for viewers: it gives data away.
 	ExportSeed(context.Context, *v1.ExportSeedRequest) (*connect.ServerStreamForClient[v1.ExportSeedResponse], error)
+	// UnlockSeed returns the key of an encrypted seed (target). It is not for viewers: it gives data away.
+	UnlockSeed(context.Context, *v1.UnlockSeedRequest) (*v1.UnlockSeedResponse, error)
 	// ImportSeed stores a part of a seed.
 	ImportSeed(context.Context, *v1.ImportSeedRequest) (*v1.ImportSeedResponse, error)
 	// Verify begins to compare the sites of a group by hashes, or to compute a
@@ -1345,6 +1349,12 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("ExportSeed")),
 			connect.WithClientOptions(opts...),
 		),
+		unlockSeed: connect.NewClient[v1.UnlockSeedRequest, v1.UnlockSeedResponse](
+			httpClient,
+			baseURL+AdminServiceUnlockSeedProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("UnlockSeed")),
+			connect.WithClientOptions(opts...),
+		),
 		importSeed: connect.NewClient[v1.ImportSeedRequest, v1.ImportSeedResponse](
 			httpClient,
 			baseURL+AdminServiceImportSeedProcedure,
@@ -1973,6 +1983,7 @@ type adminServiceClient struct {
 	listVCenterMachines  *connect.Client[v1.ListVCenterMachinesRequest, v1.ListVCenterMachinesResponse]
 	dropSpool            *connect.Client[v1.DropSpoolRequest, v1.DropSpoolResponse]
 	exportSeed           *connect.Client[v1.ExportSeedRequest, v1.ExportSeedResponse]
+	unlockSeed           *connect.Client[v1.UnlockSeedRequest, v1.UnlockSeedResponse]
 	importSeed           *connect.Client[v1.ImportSeedRequest, v1.ImportSeedResponse]
 	verify               *connect.Client[v1.VerifyRequest, v1.VerifyResponse]
 	getVerify            *connect.Client[v1.GetVerifyRequest, v1.GetVerifyResponse]
@@ -2746,6 +2757,15 @@ func (c *adminServiceClient) DropSpool(ctx context.Context, req *v1.DropSpoolReq
 // ExportSeed calls redoubt.admin.v1.AdminService.ExportSeed.
 func (c *adminServiceClient) ExportSeed(ctx context.Context, req *v1.ExportSeedRequest) (*connect.ServerStreamForClient[v1.ExportSeedResponse], error) {
 	return c.exportSeed.CallServerStream(ctx, connect.NewRequest(req))
+}
+
+// UnlockSeed calls redoubt.admin.v1.AdminService.UnlockSeed.
+func (c *adminServiceClient) UnlockSeed(ctx context.Context, req *v1.UnlockSeedRequest) (*v1.UnlockSeedResponse, error) {
+	response, err := c.unlockSeed.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // ImportSeed calls redoubt.admin.v1.AdminService.ImportSeed.
@@ -3680,6 +3700,8 @@ type AdminServiceHandler interface {
 	DropSpool(context.Context, *v1.DropSpoolRequest) (*v1.DropSpoolResponse, error)
 	// ExportSeed streams a group's disks as a seed. It is not for viewers: it gives data away.
 	ExportSeed(context.Context, *v1.ExportSeedRequest, *connect.ServerStream[v1.ExportSeedResponse]) error
+	// UnlockSeed returns the key of an encrypted seed (target). It is not for viewers: it gives data away.
+	UnlockSeed(context.Context, *v1.UnlockSeedRequest) (*v1.UnlockSeedResponse, error)
 	// ImportSeed stores a part of a seed.
 	ImportSeed(context.Context, *v1.ImportSeedRequest) (*v1.ImportSeedResponse, error)
 	// Verify begins to compare the sites of a group by hashes, or to compute a
@@ -4375,6 +4397,12 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceExportSeedProcedure,
 		svc.ExportSeed,
 		connect.WithSchema(adminServiceMethods.ByName("ExportSeed")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceUnlockSeedHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceUnlockSeedProcedure,
+		svc.UnlockSeed,
+		connect.WithSchema(adminServiceMethods.ByName("UnlockSeed")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceImportSeedHandler := connect.NewUnaryHandlerSimple(
@@ -5081,6 +5109,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceDropSpoolHandler.ServeHTTP(w, r)
 		case AdminServiceExportSeedProcedure:
 			adminServiceExportSeedHandler.ServeHTTP(w, r)
+		case AdminServiceUnlockSeedProcedure:
+			adminServiceUnlockSeedHandler.ServeHTTP(w, r)
 		case AdminServiceImportSeedProcedure:
 			adminServiceImportSeedHandler.ServeHTTP(w, r)
 		case AdminServiceVerifyProcedure:
@@ -5576,6 +5606,10 @@ func (UnimplementedAdminServiceHandler) DropSpool(context.Context, *v1.DropSpool
 
 func (UnimplementedAdminServiceHandler) ExportSeed(context.Context, *v1.ExportSeedRequest, *connect.ServerStream[v1.ExportSeedResponse]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ExportSeed is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) UnlockSeed(context.Context, *v1.UnlockSeedRequest) (*v1.UnlockSeedResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.UnlockSeed is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) ImportSeed(context.Context, *v1.ImportSeedRequest) (*v1.ImportSeedResponse, error) {

@@ -90,6 +90,9 @@ func read(dir string) (Identity, *material, error) {
 // Identity returns whose credentials these are.
 func (c *Credentials) Identity() Identity { return c.id }
 
+// Dir returns the folder from which the credentials were loaded.
+func (c *Credentials) Dir() string { return c.dir }
+
 // Certificate returns the holder's own, with its key.
 func (c *Credentials) Certificate() tls.Certificate { return c.now.Load().cert }
 

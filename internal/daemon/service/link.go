@@ -2,6 +2,8 @@ package service
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -10,8 +12,10 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 	sitelink "github.com/redoubt-dr/redoubt/link"
+	"github.com/redoubt-dr/redoubt/seed"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target"
 )
@@ -75,6 +79,20 @@ type seedStream struct {
 
 func (s seedStream) Write(p []byte) (int, error) {
 	return len(p), s.Send(&adminv1.ExportSeedResponse{Data: p})
+}
+
+// UnlockSeed returns the key of an encrypted seed. The caller decrypts the seed, so that it can be
+// imported even if the group's owner runs an older version.
+func (s *links) UnlockSeed(_ context.Context, r *adminv1.UnlockSeedRequest) (*adminv1.UnlockSeedResponse, error) {
+	lock := seed.Lock{Group: redoubt.GroupID(r.GetGroup()), Digest: r.GetHeaderSha256(), Key: r.GetLockedKey()}
+	key, err := s.target.Keys.Unlock(lock.Key, lock.Label())
+	if errors.Is(err, secret.ErrWrongKey) {
+		return nil, &redoubt.Error{Op: "decrypt the seed file of group", Object: r.GetGroup(), Err: fmt.Errorf("the seed was encrypted for another site, or has been altered: %w", redoubt.ErrInvalid),
+			Hint: "import it at the site that its host had joined, or export the seed again"}
+	} else if err != nil {
+		return nil, err
+	}
+	return &adminv1.UnlockSeedResponse{Key: key[:]}, nil
 }
 
 // ImportSeed stores a part of a seed.

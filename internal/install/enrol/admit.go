@@ -69,6 +69,9 @@ func (r *Registrar) apply(ctx context.Context, a application) (v verdict, err er
 			return verdict{}, err
 		}
 	}
+	if h.Role == pki.RoleSource {
+		v.PublicKey, _ = r.publicKey() // A node without the keys must still issue certificates. The host asks again.
+	}
 	cert, err := r.issueIfDue(a.shown, h.ID(), h.Hosts, v.Trust)
 	if cert != nil {
 		v.Certificate = cert.Raw

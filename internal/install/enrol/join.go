@@ -68,6 +68,9 @@ func (n Newcomer) Join(ctx context.Context, t Token, waits func(name string, key
 	if err != nil || cert == nil {
 		return refuse("join", "", redoubt.ErrCorrupt, "", "the node's response has no certificate (%v)", err)
 	}
+	if err := storePublicKey(n.Dir, v.PublicKey); err != nil { // Even an empty one replaces that of an earlier site.
+		return err
+	}
 	return key.Settle(cert, v.Trust, signers...)
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/complaint"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
@@ -50,6 +51,8 @@ type verdict struct {
 	Trust       pki.Trust `json:"trust"`
 	Certificate []byte    `json:"certificate,omitempty"` // none: the one that was shown will do
 	Signers     [][]byte  `json:"signers,omitempty"`     // for a node
+
+	PublicKey secret.PublicKey `json:"public_key,omitempty"` // for a protected host
 }
 
 func (v verdict) parse() (cert *x509.Certificate, signers []*pki.Signer, err error) {

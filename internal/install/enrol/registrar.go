@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
@@ -31,6 +32,8 @@ type Registrar struct {
 	cred *pki.Credentials
 	turn chan struct{} // one book at a time: the others would be in vain
 
+	publicKey PublicKeyFunc
+
 	inUse atomic.Pointer[func(pki.Identity) string] // see ReserveNames
 	joins atomic.Pointer[func(Join)]                // see OnJoin
 
@@ -39,10 +42,11 @@ type Registrar struct {
 }
 
 // NewRegistrar returns that of a node, and has it answer applicants at port and Agents at calls.
-func NewRegistrar(node *cluster.Node, cred *pki.Credentials, port *netmux.Mux, calls *rpc.Server, log *slog.Logger) *Registrar {
-	r := &Registrar{node: node, cred: cred, turn: make(chan struct{}, 1)}
+func NewRegistrar(node *cluster.Node, cred *pki.Credentials, publicKey PublicKeyFunc, port *netmux.Mux, calls *rpc.Server, log *slog.Logger) *Registrar {
+	r := &Registrar{node: node, cred: cred, publicKey: publicKey, turn: make(chan struct{}, 1)}
 	port.HandleApplicants(serve(r.apply, log))
 	rpc.HandleJSON(calls, methodTrust, r.awaitTrust)
+	rpc.HandleJSON(calls, methodPublicKey, func(context.Context, pki.Identity, struct{}) (secret.PublicKey, error) { return publicKey() })
 	return r
 }
 

@@ -54,6 +54,11 @@ func renewAt(ctx context.Context, cred *pki.Credentials, d desk) error {
 		if err := cred.Install(v.Trust, cert); err != nil {
 			return err
 		}
+		if len(v.PublicKey) > 0 {
+			if err := storePublicKey(cred.Dir(), v.PublicKey); err != nil {
+				return err
+			}
+		}
 		if cert == nil && a.Ready == v.Trust.Next && !lacksKey(cred, v.Trust.Signer) {
 			return nil
 		}

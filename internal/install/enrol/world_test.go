@@ -194,7 +194,7 @@ func (w *world) startNode(d *daemon, mux *netmux.Mux, log *slog.Logger) []io.Clo
 	go o.RPC.Serve(mux.Listener(netmux.ProtoPeer))
 	node, err := cluster.Open(o)
 	w.must(err)
-	d.Registrar = NewRegistrar(node, cred, mux, o.RPC, log)
+	d.Registrar = NewRegistrar(node, cred, siteKey.Public, mux, o.RPC, log)
 	go o.RPC.Serve(mux.Listener(netmux.ProtoSite))
 	return []io.Closer{o.Pool, o.RPC, node}
 }

@@ -110,6 +110,7 @@ var phrases = map[string]string{
 	"DeleteLink":                   "remove <bandwidth limit>",
 	"DropSpool":                    "remove the relay's spool of <group>[ by force{force}]",
 	"ExportSeed":                   "export a seed of <group>",
+	"UnlockSeed":                   "decrypt a seed of <group>",
 	"ImportSeed":                   "start importing a seed of <group>",
 	"ImportSeed last":              "import a seed of <group>",
 

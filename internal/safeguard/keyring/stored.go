@@ -73,12 +73,15 @@ func (s *stored) newest() secret.KeyID {
 	return s.IDs[len(s.IDs)-1]
 }
 
+// lists reports whether the ring has this site key. s may be nil.
+func (s *stored) lists(id secret.KeyID) bool { return s != nil && slices.Contains(s.IDs, id) }
+
 // covers reports whether s may replace old. Either may be nil.
 func (s *stored) covers(old *stored) bool {
 	if s == nil || old == nil {
 		return old == nil
 	}
-	lost := slices.ContainsFunc(old.IDs, func(id secret.KeyID) bool { return !slices.Contains(s.IDs, id) })
+	lost := slices.ContainsFunc(old.IDs, func(id secret.KeyID) bool { return !s.lists(id) })
 	return !lost && (s.Encrypt || !old.Encrypt)
 }
 

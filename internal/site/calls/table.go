@@ -122,6 +122,7 @@ var table = map[string]Call{
 	"ListLinks":  {By: node, Op: "list link limits"},
 	"DropSpool":  {By: relay, Op: "drop the spool of group", Loss: Assessed, Safeguard: ActsOnHost, Command: "relay remove"},
 	"ExportSeed": {By: host, Op: "export a seed of group", Loss: DestroysNothing, Safeguard: Harmless, Command: "seed export"},
+	"UnlockSeed": {By: node, Op: "decrypt the seed file of group", Loss: DestroysNothing, Safeguard: Harmless, Command: "seed import"},
 	"ImportSeed": {By: node, Op: "import the seed file (offline first copy) of group", Forward: forward(ToOwner, client.ImportSeed), Loss: DestroysNothing, Safeguard: Harmless, Command: "seed import"},
 
 	"CreateGroup": {By: host, Op: "create group", Loss: Assessed, Safeguard: ActsOnHost, Command: "protect",
