@@ -258,7 +258,7 @@ func TestGroupCommandsAreKilled(t *testing.T) {
 	b.equalSites(b.site.Targets[0])
 }
 
-// Over the network nobody names a path, and a node of the secondary changes no group.
+// Over the network, nobody changes a group of a host that does not allow remote management.
 func TestWhoMayChangeGroups(t *testing.T) {
 	b := newCommandBed(t)
 	operator, viewer, node := b.dir+"/operator", b.dir+"/viewer", b.site.Targets[0].Dir+"/id"
@@ -274,8 +274,9 @@ func TestWhoMayChangeGroups(t *testing.T) {
 		{"group set g hooks.scripts=" + b.dir, nil},
 		{"group set g --unset hooks.mounts", nil},
 		{"group set g nbd.clients=", nil},
-		{"group set g memory=32MiB", []string{operator}},
-		{"group delete g --force", []string{operator}},
+		{"group set g memory=32MiB", nil},
+		{"group delete g --force", nil},
+		{"disk remove g data", nil},
 	} {
 		for _, who := range []string{node, viewer, operator} {
 			_, err := b.site.Run(b.ctx, append(strings.Fields(c.command), "--server", "https://"+b.site.Source.Addr, "--identity", who)...)

@@ -9,42 +9,23 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/base/effect"
-	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	registry "github.com/redoubt-dr/redoubt/internal/daemon/groups"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // configuration creates, changes and deletes the groups of this host, and says what is in force.
+// A request that names no host comes from root on this one; for the others, see siteRequest.
 type configuration struct{ node Node }
-
-// mayConfigure keeps the secondary site from having root open or run anything here. Its
-// nodes change no group; and since the site can issue an operator's certificate, what names
-// a path or a port is taken over the local socket alone. For a request that names this host,
-// see siteRequest instead.
-func mayConfigure(ctx context.Context, namesPaths bool) error {
-	p, _ := admin.PeerFrom(ctx)
-	if p.Local || p.Role == pki.RoleOperator && !namesPaths {
-		return nil
-	}
-	why := "only operators may change the groups of a host"
-	if p.Role == pki.RoleOperator {
-		why = "disks, directories, scripts and ports can only be configured on the host itself"
-	}
-	return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("%s: %w", why, redoubt.ErrDenied), Hint: "run the command on that host as root, without --server"}
-}
 
 // CreateGroup makes a group of this host.
 func (s *configuration) CreateGroup(ctx context.Context, r *adminv1.CreateGroupRequest) (*adminv1.CreateGroupResponse, error) {
-	err := mayConfigure(ctx, true)
 	if r.GetHost() != "" {
-		err = siteRequest{s.node, "create group", r.GetGroup()}.mayCreate(r)
-	}
-	if err != nil {
-		return nil, err
+		if err := (siteRequest{s.node, "create group", r.GetGroup()}).mayCreate(r); err != nil {
+			return nil, err
+		}
 	}
 	create := s.node.Groups.Create
 	if r.GetOrChange() {
@@ -65,14 +46,11 @@ func (s *configuration) CreateGroup(ctx context.Context, r *adminv1.CreateGroupR
 
 // ChangeGroup gives a group that runs other settings and labels, or more disks.
 func (s *configuration) ChangeGroup(ctx context.Context, r *adminv1.ChangeGroupRequest) (*adminv1.ChangeGroupResponse, error) {
-	keys := append(slices.Collect(maps.Keys(r.GetSettings())), r.GetUnset()...)
-	_, clients := r.GetSettings()["nbd.clients"] // without any, the port is open to all users of the host
-	err := mayConfigure(ctx, len(r.GetDisks()) > 0 || clients || slices.ContainsFunc(keys, config.HostOnly))
 	if r.GetHost() != "" {
-		err = siteRequest{s.node, "change group", r.GetGroup()}.mayChange(keys, r.GetDisks())
-	}
-	if err != nil {
-		return nil, err
+		keys := append(slices.Collect(maps.Keys(r.GetSettings())), r.GetUnset()...)
+		if err := (siteRequest{s.node, "change group", r.GetGroup()}).mayChange(keys, r.GetDisks()); err != nil {
+			return nil, err
+		}
 	}
 	spec := registry.Spec{Name: r.GetGroup(), Disks: wantedDisks(r.GetDisks()), Labels: r.GetLabels(), Settings: r.GetSettings()}
 	g, err := s.node.Groups.Change(registry.Change{Spec: spec, Unset: r.GetUnset(), Unlabel: r.GetUnlabel()})
@@ -86,7 +64,7 @@ func (s *configuration) ChangeGroup(ctx context.Context, r *adminv1.ChangeGroupR
 
 // DeleteGroup ends a group at this host.
 func (s *configuration) DeleteGroup(ctx context.Context, r *adminv1.DeleteGroupRequest) (*adminv1.DeleteGroupResponse, error) {
-	err := mayConfigure(ctx, false)
+	var err error
 	if r.GetHost() != "" {
 		err = siteRequest{s.node, "delete group", r.GetGroup()}.mayDelete(r.GetForce())
 	}

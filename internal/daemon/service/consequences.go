@@ -126,7 +126,7 @@ func (s *Service) PreviewCall(ctx context.Context, r *adminv1.PreviewCallRequest
 	if err := admin.Authorise(peer, "/"+adminv1connect.AdminServiceName+"/"+r.GetMethod(), call.ReadOnly); err != nil {
 		return nil, err
 	}
-	if err := s.router.accept(call, request); err != nil || call.Loss != calls.Assessed {
+	if err := s.router.accept(ctx, call, request); err != nil || call.Loss != calls.Assessed {
 		return &adminv1.PreviewCallResponse{}, err
 	}
 	c, err := s.router.destination(ctx, call.Forward.To, request)

@@ -66,12 +66,9 @@ func (n Node) leftInImages(st source.Status) []*adminv1.Consequence {
 }
 
 // assessDeleteGroup shows what force overrides. Without it, the handler refuses all of that.
-func (s *Service) assessDeleteGroup(ctx context.Context, r *adminv1.DeleteGroupRequest) (list []*adminv1.Consequence, _ error) {
+func (s *Service) assessDeleteGroup(_ context.Context, r *adminv1.DeleteGroupRequest) (list []*adminv1.Consequence, _ error) {
 	if !r.GetForce() || r.GetHost() != "" {
 		return nil, nil
-	}
-	if err := mayConfigure(ctx, false); err != nil {
-		return nil, err
 	}
 	host := s.configuration.node
 	g := protectedHere(s.router.source, redoubt.GroupID(r.GetGroup()))
@@ -120,11 +117,11 @@ func (s *Service) assessGrowDisk(_ context.Context, r *adminv1.GrowDiskRequest) 
 }
 
 // assessUnshare shows whom force logs out. Without it, the handler refuses a share with sessions.
-func (s *Service) assessUnshare(ctx context.Context, r *adminv1.UnshareDiskRequest) (list []*adminv1.Consequence, _ error) {
+func (s *Service) assessUnshare(_ context.Context, r *adminv1.UnshareDiskRequest) (list []*adminv1.Consequence, _ error) {
 	if !r.GetForce() {
 		return nil, nil
 	}
-	own, g, err := s.shares.locate(ctx, r.GetGroup(), r.GetTest())
+	own, g, err := s.shares.locate(r.GetGroup(), r.GetTest())
 	if err != nil {
 		return nil, err
 	}
@@ -156,7 +153,7 @@ func (s *Service) assessChangeGroup(ctx context.Context, r *adminv1.ChangeGroupR
 	if r.GetHost() != "" {
 		return list, nil
 	}
-	return append(list, s.revokedClients(ctx, protectedHere(s.router.source, redoubt.GroupID(r.GetGroup())), r.GetSettings())...), nil
+	return append(list, s.revokedClients(protectedHere(s.router.source, redoubt.GroupID(r.GetGroup())), r.GetSettings())...), nil
 }
 
 func (s *Service) assessCreateGroup(ctx context.Context, r *adminv1.CreateGroupRequest) ([]*adminv1.Consequence, error) {
@@ -165,13 +162,13 @@ func (s *Service) assessCreateGroup(ctx context.Context, r *adminv1.CreateGroupR
 	if !r.GetOrChange() || r.GetHost() != "" {
 		return list, nil
 	}
-	return append(list, s.revokedClients(ctx, protectedHere(s.router.source, redoubt.GroupID(name)), r.GetSettings())...), nil
+	return append(list, s.revokedClients(protectedHere(s.router.source, redoubt.GroupID(name)), r.GetSettings())...), nil
 }
 
 // revokedClients describes the connected clients that new settings no longer list. g may be nil.
-func (s *Service) revokedClients(ctx context.Context, g *source.Group, settings map[string]string) (list []*adminv1.Consequence) {
+func (s *Service) revokedClients(g *source.Group, settings map[string]string) (list []*adminv1.Consequence) {
 	allowed, sets := settings[keyClients]
-	if !sets || g == nil || mayConfigure(ctx, true) != nil {
+	if !sets || g == nil {
 		return nil
 	}
 	group := string(g.Served().Group)

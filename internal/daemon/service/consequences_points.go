@@ -143,7 +143,7 @@ func (s *Service) assessDropBranch(ctx context.Context, r *adminv1.DropBranchReq
 		b = &adminv1.Branch{Id: r.GetId()}
 	}
 	list := []*adminv1.Consequence{lostBranch(r.GetGroup(), b, "would be deleted")}
-	if s.guardsBranchesOf(r.GetGroup()) && !s.router.target.unflushedBranch(r.GetId()) {
+	if s.router.isSiteOf(r.GetGroup()) && !s.router.target.unflushedBranch(r.GetId()) {
 		return s.undoable(list), nil
 	}
 	return list, nil

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/source"
@@ -21,9 +20,9 @@ func (h *hypervisor) SetMachine(ctx context.Context, r *adminv1.SetMachineReques
 		return nil, err
 	}
 	reconciler, ok := g.Tenant().(*home.Reconciler)
-	if p, _ := admin.PeerFrom(ctx); !p.Local || !ok {
+	if !ok {
 		return nil, &redoubt.Error{Op: "set the VM of group", Object: r.GetGroup(), Hint: "run `redoubt vm protect` or `redoubt vm release` on the VM's host",
-			Err: fmt.Errorf("only the host's local administrator may let redoubtd control a VM: %w", redoubt.ErrDenied)}
+			Err: fmt.Errorf("the group cannot have a VM: %w", redoubt.ErrState)}
 	}
 	at, err := reconciler.Set(ctx, r.GetName(), r.GetExcluded())
 	if err != nil {

@@ -14,7 +14,8 @@ import (
 )
 
 // A siteRequest is a request that names this host, and so comes from the secondary site. The host
-// applies these rules itself, whoever the caller is, because it does not trust the nodes.
+// applies these rules itself, whoever the caller is, because it does not trust the nodes. They keep
+// the site from having root open or run anything here.
 type siteRequest struct {
 	node      Node
 	op, group string

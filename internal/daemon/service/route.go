@@ -88,7 +88,9 @@ func (r *router) afterReplay(call connect.UnaryFunc) connect.UnaryFunc {
 func (r *router) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
 		ctx, _ = cluster.ReadOnly(ctx) // Streams only read, so none waits for a quorum.
-		return next(ctx, &routedConn{conn, r})
+		return next(ctx, &routedConn{conn, func(method string, request any) error {
+			return r.accept(ctx, calls.Named(method).For(request), request)
+		}})
 	}
 }
 
@@ -99,20 +101,20 @@ func (r *router) WrapStreamingClient(next connect.StreamingClientFunc) connect.S
 
 type routedConn struct {
 	connect.StreamingHandlerConn
-	r *router
+	accept func(method string, request any) error
 }
 
 func (c *routedConn) Receive(request any) error {
 	if err := c.StreamingHandlerConn.Receive(request); err != nil {
 		return err
 	}
-	return c.r.accept(calls.Named(path.Base(c.Spec().Procedure)).For(request), request)
+	return c.accept(path.Base(c.Spec().Procedure), request)
 }
 
 // elsewhere returns the answer of the node that has to give it, nil if that is this one.
 func (r *router) elsewhere(ctx context.Context, method string, request any) (connect.AnyResponse, error) {
 	call := calls.Named(method).For(request)
-	if err := r.accept(call, request); err != nil {
+	if err := r.accept(ctx, call, request); err != nil {
 		return nil, err
 	}
 	c, err := r.destination(ctx, call.Forward.To, request)
@@ -123,9 +125,9 @@ func (r *router) elsewhere(ctx context.Context, method string, request any) (con
 	return call.Forward.Send(ctx, c, request)
 }
 
-// accept refuses a request for which this daemon has no role.
-func (r *router) accept(call calls.Call, request any) error {
-	return call.Accept(func(role calls.Role) bool {
+// accept refuses a request for which this daemon has no role, or which its caller may not make here.
+func (r *router) accept(ctx context.Context, call calls.Call, request any) error {
+	err := call.Accept(func(role calls.Role) bool {
 		switch role {
 		case calls.Node:
 			return r.target != nil
@@ -140,6 +142,10 @@ func (r *router) accept(call calls.Call, request any) error {
 		}
 		return false
 	}, subject(request))
+	if err != nil {
+		return err
+	}
+	return r.checkCaller(ctx, call, request)
 }
 
 // destination returns a client of the daemon that must answer a request, or nil if that is this one.

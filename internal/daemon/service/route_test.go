@@ -16,7 +16,9 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/site/calls"
+	"github.com/redoubt-dr/redoubt/source"
 )
 
 // methods returns the schema's methods, each with an empty request.
@@ -81,6 +83,45 @@ func TestRefusalsOfAnotherRole(t *testing.T) {
 	} {
 		if _, err := r.elsewhere(t.Context(), c.method, c.request); !errors.Is(err, c.is) || !strings.HasPrefix(err.Error(), c.says) {
 			t.Errorf("%s: %v, want %s", c.method, err, c.says)
+		}
+	}
+}
+
+// hostOfAll is a host that protects every group.
+type hostOfAll struct{ Source }
+
+func (hostOfAll) Group(redoubt.GroupID) (*source.Group, error) { return &source.Group{}, nil }
+
+func TestHostsTakeRemoteChangesOnlyThroughNodes(t *testing.T) {
+	r := &router{source: hostOfAll{}, relay: true, peers: &peers{self: "s1"}}
+	callers := []admin.Peer{{Local: true}, {Role: pki.RoleTarget, Name: "t1"}, {Role: pki.RoleOperator, Name: "alice"}}
+	for _, c := range []struct {
+		request  proto.Message
+		admitted int // how many of the callers
+		hint     string
+	}{
+		{&adminv1.DropBranchRequest{}, 2, "or send it to a node"},
+		{&adminv1.RestoreFilesRequest{}, 2, "or send it to a node"},
+		{&adminv1.ReleaseMachineRequest{}, 2, "with --host s1"},
+		{&adminv1.ChangeGroupRequest{Host: "s1"}, 2, "with --host s1"},
+		{&adminv1.ChangeGroupRequest{}, 1, "with --host s1"},
+		{&adminv1.DeleteGroupRequest{}, 1, "with --host s1"},
+		{&adminv1.RemoveDiskRequest{}, 1, "with --host s1"},
+		{&adminv1.GrowDiskRequest{}, 1, "with --host s1"},
+		{&adminv1.ShareDiskRequest{}, 1, "on s1 as root"},
+		{&adminv1.SetMachineRequest{}, 1, "on s1 as root"},
+		{&adminv1.DropSpoolRequest{Host: "s2"}, 1, "on s1 as root"},
+		{&adminv1.CancelFailoverRequest{Force: true}, 3, ""},
+		{&adminv1.ResumeGroupRequest{Clients: true}, 3, ""},
+		{&adminv1.ListBranchesRequest{}, 3, ""},
+	} {
+		method := calls.MethodOf(c.request)
+		for i, p := range callers {
+			err := r.accept(admin.WithPeer(t.Context(), p), calls.Named(method).For(c.request), c.request)
+			refused := errors.Is(err, redoubt.ErrDenied) && strings.Contains(redoubt.Hint(err), c.hint)
+			if i < c.admitted && err != nil || i >= c.admitted && !refused {
+				t.Errorf("%s %v as %s: %v (%s)", method, c.request, p, err, redoubt.Hint(err))
+			}
 		}
 	}
 }

@@ -163,7 +163,7 @@ func guardDropBranch(ctx context.Context, c *guardedCall) (connect.AnyResponse, 
 	if c.site.unflushedBranch(q.GetId()) { // Approvals still apply.
 		c.rules.Delay = 0
 	}
-	if !c.rules.On() || !c.guardsBranchesOf(q.GetGroup()) || c.forwardedByExecutor(ctx) {
+	if !c.rules.On() || !c.router.isSiteOf(q.GetGroup()) || c.forwardedByExecutor(ctx) {
 		return c.next(ctx)
 	}
 	branch, err := c.droppable(ctx, q)
@@ -173,16 +173,6 @@ func guardDropBranch(ctx context.Context, c *guardedCall) (connect.AnyResponse, 
 	return c.postpone(ctx, c.method, q, requests.Request{
 		Summary: fmt.Sprintf("delete branch %s of group %s, with %d writes", q.GetId(), q.GetGroup(), branch.GetRecords()),
 	}, connect.NewResponse(&adminv1.DropBranchResponse{Dropped: branch}))
-}
-
-// guardsBranchesOf reports whether the site's safeguards apply to the branches of a group at this
-// daemon. They do not at a host, even if it is also a node of another site.
-func (s *Service) guardsBranchesOf(group string) bool {
-	if s.router.target == nil {
-		return false
-	}
-	_, ours := s.router.target.Node.Catalog().Group(redoubt.GroupID(group))
-	return ours || !s.router.protects(group)
 }
 
 // unflushedBranch reports whether a branch has only writes that a power cut could have lost too.

@@ -27,10 +27,10 @@ type shares struct {
 }
 
 // locate returns the group of this host that a request is about, or else the site's.
-func (s *shares) locate(ctx context.Context, group string, test bool) (*source.Group, catalog.Group, error) {
+func (s *shares) locate(group string, test bool) (*source.Group, catalog.Group, error) {
 	id := redoubt.GroupID(group)
 	if own := protectedHere(s.source, id); own != nil && !test && !meansProduction(s.source, s.target, id) {
-		return own, catalog.Group{}, mayConfigure(ctx, true)
+		return own, catalog.Group{}, nil
 	}
 	if s.target == nil {
 		return nil, catalog.Group{}, &redoubt.Error{Op: "change the shares of group", Object: group, Err: fmt.Errorf("test failovers run at the secondary site: %w", redoubt.ErrState),
@@ -45,7 +45,7 @@ func (s *shares) locate(ctx context.Context, group string, test bool) (*source.G
 
 // ShareDisk stores the settings of a share, for this host or for the site.
 func (s *shares) ShareDisk(ctx context.Context, r *adminv1.ShareDiskRequest) (*adminv1.ShareDiskResponse, error) {
-	own, g, err := s.locate(ctx, r.GetGroup(), r.GetTest())
+	own, g, err := s.locate(r.GetGroup(), r.GetTest())
 	switch {
 	case err != nil:
 		return nil, err
@@ -97,7 +97,7 @@ func (s *shares) CheckSharing(ctx context.Context, r *adminv1.CheckSharingReques
 
 // UnshareDisk deletes the settings of a share.
 func (s *shares) UnshareDisk(ctx context.Context, r *adminv1.UnshareDiskRequest) (*adminv1.UnshareDiskResponse, error) {
-	own, g, err := s.locate(ctx, r.GetGroup(), r.GetTest())
+	own, g, err := s.locate(r.GetGroup(), r.GetTest())
 	out := &adminv1.UnshareDiskResponse{}
 	if err != nil {
 		return nil, err

@@ -3,8 +3,8 @@
 // it can destroy data.
 //
 // The table only states the rules. Package admin enforces the rights, internal/daemon/service the
-// route, the quorum, the safeguard and the loss, and the console and the simulator read a column each. A
-// handler may refuse more, depending on what the request contains.
+// route, the callers of a host, the quorum, the safeguard and the loss, and the console and the simulator
+// read a column each. A handler may refuse more, depending on what the request contains.
 package calls
 
 import (
@@ -28,7 +28,8 @@ type Call struct {
 	Variant *Variant
 
 	Rights           Rights
-	IssuesCredential bool // the console refuses the call, because its result would outlive the session
+	AtHost           Callers // who may make a call with side effects at a host or relay
+	IssuesCredential bool    // the console refuses the call, because its result would outlive the session
 	Quorum           Quorum
 
 	Loss      Loss
@@ -52,6 +53,7 @@ type Variant struct {
 	When    func(request any) bool
 	By      Answerer
 	Op      string
+	AtHost  Callers
 	Forward Forward
 }
 
@@ -73,6 +75,21 @@ var (
 	limitsLocks = Rights{Keepers: true,
 		NotOperators: "may not change the settings of retention locks, because they limit what an operator can lock"}
 	onNodesOnly = Rights{NotOperators: "may not change which vCenter and which VMs the site controls"}
+)
+
+// Callers says who may make a call with side effects at a host or relay. These know nothing of the
+// site's delay and approvers, so a call that could get around them must come through a node. Only the
+// caller's certificate shows that it does. Root on the computer may make every call.
+type Callers int
+
+const (
+	// RootOnly calls are refused over the network. So are those whose row names no callers.
+	RootOnly Callers = iota + 1
+	// Nodes of the host's site may make the call too, after they have applied the safeguards.
+	Nodes
+	// Operators may make the call too. It only reads, or a node would carry it out at once and without
+	// the host's permission, or it is needed while the site is lost.
+	Operators
 )
 
 // Quorum says what a node does with a call while the secondary site has no leader.
@@ -120,8 +137,8 @@ const (
 	Harmless
 	// Restricts calls take rights away, which cannot wait during an attack.
 	Restricts
-	// ActsOnHost calls act on a host or a relay, which does not know the site's safeguards. They
-	// cannot delete a recovery point.
+	// ActsOnHost calls act on a host or a relay, as far as AtHost allows. Those that a node can
+	// forward delete no recovery point, branch or spool.
 	ActsOnHost
 )
 
@@ -186,7 +203,7 @@ func AtPath(procedure string) (_ Call, ok bool) {
 // of Quorum filled in.
 func (c Call) For(request any) Call {
 	if v := c.Variant; v != nil && v.When(request) {
-		c.By, c.Op, c.Forward = v.By, v.Op, v.Forward
+		c.By, c.Op, c.AtHost, c.Forward = v.By, v.Op, v.AtHost, v.Forward
 	}
 	switch {
 	case c.By.hostOnly:

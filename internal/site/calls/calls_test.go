@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"path"
+	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -81,6 +82,35 @@ func TestRights(t *testing.T) {
 	}
 	if c, ok := AtPath("/another.Service/HoldPoint"); ok || c.Rights.Keepers {
 		t.Error("a method of another service has the rights of ours")
+	}
+}
+
+// A host knows nothing of the safeguards, so its callers must be chosen with them in mind.
+func TestCallersOfHosts(t *testing.T) {
+	var direct []string
+	for name, row := range All() {
+		routes := []Call{row}
+		if v := row.Variant; v != nil {
+			routes = append(routes, Call{By: v.By, AtHost: v.AtHost, Forward: v.Forward})
+		}
+		for _, c := range routes {
+			changesHost := !row.ReadOnly && slices.ContainsFunc([]Role{Host, GroupHost, Relay}, c.By.Admits)
+			toHost := slices.Contains([]Destination{ToGroupHost, ToWritingHost, ToNamedHost}, c.Forward.To)
+			switch {
+			case changesHost != (c.AtHost != 0):
+				t.Errorf("%s needs AtHost if, and only if, it has side effects and a host or relay accepts it", name)
+			case toHost && c.AtHost == RootOnly:
+				t.Errorf("%s is forwarded to a host, which would refuse it", name)
+			case c.AtHost == Operators:
+				direct = append(direct, name)
+			}
+		}
+	}
+	slices.Sort(direct)
+	want := []string{"AddBookmark", "Bisect", "CancelFailover", "ExportSeed", "ListFileVersions", "ListFiles", "PauseGroup", "ProtectGroup",
+		"ReadFile", "ReadTree", "ResumeGroup", "StreamBranch", "TestAlerts", "UnprotectGroup", "Verify"}
+	if !slices.Equal(direct, want) {
+		t.Errorf("an operator can make these calls at a host: %v", direct)
 	}
 }
 

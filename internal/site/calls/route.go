@@ -34,7 +34,7 @@ type Answerer struct {
 
 const (
 	useNode    = "run the command on a node of the secondary site, or use --server https://HOST:PORT"
-	useHost    = "run the command on the host whose disks are protected, or use --server https://HOST:PORT"
+	useHost    = "run the command on the host whose disks are protected"
 	notHost    = "this daemon does not run on a protected host"
 	otherGroup = "this host does not protect the group"
 	norNode    = ", and is not a node of the secondary site"
@@ -46,8 +46,12 @@ var (
 	node  = Answerer{anyOf: []Role{Node}, why: "this daemon is not a node of the secondary site", hint: useNode}
 	host  = Answerer{anyOf: []Role{Host}, hostOnly: true, why: notHost, hint: useHost}
 	relay = Answerer{anyOf: []Role{Relay}, hostOnly: true,
-		why: "this daemon is not a relay", hint: "run the command on the relay that holds the spool, or use --server https://HOST:PORT"}
+		why: "this daemon is not a relay", hint: "run the command on the relay that holds the spool"}
 
+	// configuredHost is for what a node forwards only if the request names the host.
+	configuredHost = Answerer{anyOf: []Role{Host}, hostOnly: true, why: notHost, hint: useHost + ", or on a node with --host HOST"}
+	// eitherSite is for what a node does in the catalog, and a host asks the site for.
+	eitherSite = Answerer{anyOf: []Role{Host, Node}, why: notHost + norNode, hint: useNode}
 	// hostOrNode is for what a host does, and a node forwards to it.
 	hostOrNode = Answerer{anyOf: []Role{Host, Node}, hostOnly: true, why: notHost + norNode, hint: useHost}
 	// stoppedHost can be asked when the secondary site cannot.
@@ -67,6 +71,9 @@ var (
 
 // Everyone reports whether every daemon accepts the call.
 func (a Answerer) Everyone() bool { return len(a.anyOf) == 0 }
+
+// Admits reports whether a daemon with this role accepts the call.
+func (a Answerer) Admits(role Role) bool { return a.Everyone() || slices.Contains(a.anyOf, role) }
 
 // Accept returns nil if the daemon has a role that accepts the call, and otherwise its refusal.
 func (c Call) Accept(has func(Role) bool, subject string) error {
