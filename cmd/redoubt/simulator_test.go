@@ -71,6 +71,16 @@ func TestSimulatorRegressions(t *testing.T) {
 	}
 }
 
+// TestLoneOperator has one operator make every changing call on a site with approvers. The seeds cover a host
+// with and without remote management, a branch, and a retention lock.
+func TestLoneOperator(t *testing.T) {
+	runner := newRunner(t, *simBroken)
+	runner.Theme = simulator.LoneOperator
+	for _, seed := range []uint64{1, 2, 3} {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { simulate(t, runner, seed, nil) })
+	}
+}
+
 // allCommands returns the names of the commands that do something, such as "failover commit".
 func allCommands() (commands []string) {
 	var visit func(c *cobra.Command)

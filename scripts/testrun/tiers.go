@@ -161,6 +161,12 @@ var tiers = append([]*group{
 			write-into-lost-data.steps`,
 	},
 	{
+		name:  "One operator against the safeguards",
+		tier:  system,
+		tests: map[string]string{"cmd/redoubt": `TestLoneOperator`},
+		code:  []string{"internal/site/calls/", "internal/daemon/service/", "internal/safeguard/requests/", "policy/", "internal/testkit/simulator/"},
+	},
+	{
 		name:  "Critical health codes, from their daemon to an alert",
 		tier:  system,
 		tests: map[string]string{"cmd/redoubt": `TestCriticalCodesReachPeople`},

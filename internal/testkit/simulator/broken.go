@@ -19,6 +19,8 @@ type edit struct{ file, old, broken string }
 var breakages = map[string][]edit{
 	// The old source goes on writing after a failover.
 	"fence": {{"source/fenced.go", "m.disks.SetReadOnly(redoubt.ErrFenced)", "_ = redoubt.ErrFenced"}},
+	// A host takes every change from any operator. Only the lone operator finds this.
+	"host-callers": {{"internal/daemon/service/route_callers.go", "call.AtHost == calls.Operators ||", "true ||"}},
 	// A failover opens a recovery point without checking that it can be read.
 	"unchecked-point": {{"target/export/readable.go", "err = check.Check(ctx, v)", "err = nil"}},
 	// Nodes do not show what hosts report of their groups.

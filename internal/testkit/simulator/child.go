@@ -40,7 +40,7 @@ type Outcome struct {
 // Run runs the steps, or draws them from the seed if steps is nil. An error means that the run
 // could not be carried out, or that ctx ended.
 func (r *Runner) Run(ctx context.Context, seed uint64, steps []string) (_ Outcome, err error) {
-	if r.Theme != "" && themeNamed(r.Theme).moves == nil {
+	if r.Theme != "" && r.Theme != LoneOperator && themeNamed(r.Theme).moves == nil {
 		return Outcome{}, fmt.Errorf("there is no category %q; see themes in draw.go", r.Theme)
 	}
 	dir, err := os.MkdirTemp("/dev/shm", "redoubt-sim-")

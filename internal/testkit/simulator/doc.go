@@ -11,6 +11,7 @@
 //   - model.go records what clients were told. check.go compares the site with it after each
 //     step, and losses.go looks for every acknowledged write at the end.
 //   - careless.go is an operator who accepts no loss, and client.go the clients that stay connected.
+//   - lone.go is an operator who tries to get around the safeguards without a second person.
 //   - vm.go and tenant.go give a quarter of the runs a VM that is captured by snapshots.
 //   - production.go checks moves and takeovers between the nodes, and outage.go a pause of the whole network.
 //   - fullsite.go fills the nodes with history, bitflips.go damages that history, and

@@ -101,9 +101,12 @@ func RunJob(t *testing.T, command Command) {
 		if s.siteFlush = slices.Contains(j.Steps, withSiteFlush) || j.Steps == nil && j.Seed%siteFlushShare == 0; s.siteFlush {
 			fmt.Println(stepPrefix + withSiteFlush)
 		}
-		if j.Steps != nil {
+		switch {
+		case j.Steps != nil:
 			s.replay(j.Steps)
-		} else {
+		case j.Theme == LoneOperator:
+			s.exploreAlone(j.Seed)
+		default:
 			s.explore(j.Seed%captureShare == 0, j.Theme)
 		}
 		fmt.Println(passedLine)
@@ -142,8 +145,11 @@ func (s *site) replay(steps []string) {
 		size = steps[i]
 	}
 	s.build(slices.Contains(steps, withRelay), size)
+	if slices.Contains(steps, withApprovers) {
+		s.appointApprovers(slices.Contains(steps, withBranch))
+	}
 	for _, step := range steps {
-		if !slices.Contains([]string{withRelay, size, withCapture, withSiteFlush}, step) {
+		if !slices.Contains([]string{withRelay, size, withCapture, withSiteFlush, withApprovers, withBranch}, step) {
 			s.take(step)
 		}
 	}
@@ -155,7 +161,11 @@ func (s *site) take(step string) {
 	s.logf("%s", step)
 	s.do(strings.Fields(step))
 	time.Sleep(10 * time.Millisecond)
-	s.check()
+	if s.guarded != nil {
+		s.checkProtection()
+	} else {
+		s.check()
+	}
 }
 
 func (s *site) logf(format string, args ...any) {

@@ -3,6 +3,7 @@ package simulator
 import (
 	"bytes"
 	"maps"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,6 +29,18 @@ func TestCoverageNoticesNewCommandsAndCalls(t *testing.T) {
 	}
 	if got := len(CheckCoverage(nil)); got != known+1 {
 		t.Errorf("a call without its command causes %d more problems, want 1", got-known)
+	}
+}
+
+func TestLoneOperatorKnowsEveryChangingCall(t *testing.T) {
+	for _, problem := range checkLoneCalls() {
+		t.Error(problem)
+	}
+	s := &site{rand: rand.New(rand.NewPCG(1, 0))}
+	for method, request := range loneCalls {
+		for range 20 {
+			s.parseRequest(method, loneValue.ReplaceAllString(s.choose(request), "1")) // It panics if a field does not exist.
+		}
 	}
 }
 

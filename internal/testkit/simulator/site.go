@@ -65,6 +65,9 @@ type site struct {
 	clients     []*diskClient
 	lastTrouble time.Time // when a daemon was last off or cut off
 
+	guarded *protection              // nil unless the site has approvers; see lone.go
+	people  map[string]*admin.Client // by person and host
+
 	healthChecked  time.Time
 	healthDiffered bool     // a node was then healthier than a host
 	paged          sync.Map // the codes that alerts have named
@@ -284,10 +287,11 @@ func (h *host) machine(port *memnet.Port, ready chan<- struct{}) daemon.Machine 
 			l, err := port.Listen(path)
 			return AdminListener{l}, err
 		},
-		Now:      func() time.Time { return time.Now().Add(skew) },
-		Uptime:   func() time.Duration { return time.Since(booted) },
-		StateDir: h.path("state"),
-		Problems: h.plantedReasons,
+		Now:        func() time.Time { return time.Now().Add(skew) },
+		Uptime:     func() time.Duration { return time.Since(booted) },
+		StateDir:   h.path("state"),
+		Problems:   h.plantedReasons,
+		ShareAgent: h.path("run", "no-agent.sock"),
 		// On a tmpfs, reserving files of the default size would take half of the CPU time of a run.
 		ShardFileSize: 4 * mib,
 	}

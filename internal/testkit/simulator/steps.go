@@ -43,6 +43,14 @@ func (s *site) do(words []string) {
 		s.operate(args[0], args[1:])
 	case "careless": // HOST ARGUMENTS...: the command accepts no loss
 		s.operateCarelessly(args[0], args[1:])
+	case "call": // HOST METHOD REQUEST...: the lone operator calls over the network
+		s.callAs("alice", s.host(args[0]), args[1], strings.Join(args[2:], " "))
+	case "allow-remote-protect":
+		s.allowRemoteProtect()
+	case "lock": // PERIOD: on a site with approvers
+		s.lockRetention(args[0])
+	case "outwait-requests":
+		s.outwaitRequests()
 	case "client": // NAME STEP...: see clientStep
 		s.clientStep(args[0], args[1], args[2:])
 	case "redoubt-later": // DURATION HOST ARGUMENTS...: for fixed lists of steps; it runs during other steps
