@@ -52,7 +52,7 @@ var importTable = []importRule{
 	{"internal/monitor/events", with(libraries, "timeline", "cluster/catalog", "admin/v1", "internal/site/calls")},
 	{"internal/site/checklist", with(libraries, "cluster/catalog")},
 	{"internal/site/groupspec", with(libraries, "cluster/catalog")},
-	{"internal/monitor/alert", with(libraries, "admin", "cluster", "internal/monitor/events")},
+	{"internal/monitor/alert", with(libraries, "admin", "cluster", "internal/monitor/events", "internal/safeguard/keyring")},
 	{"internal/safeguard/suspicion", with(libraries, "timeline", "cluster/catalog")},
 	{"internal/safeguard/detect", with(libraries, "timeline", "ship", "cluster", "target", "internal/safeguard/suspicion")},
 	{"internal/install/enrol", with(libraries, "cluster")},

@@ -24,6 +24,9 @@ func recordedCommandSet(c *catalog.Catalog) int {
 	return set
 }
 
+// AllHave reports whether all members are known to have the command set. No older node can join after that.
+func AllHave(c *catalog.Catalog, set int) bool { return recordedCommandSet(c) >= set }
+
 // requireCommandSet fails unless all members have the command set.
 func (n *Node) requireCommandSet(ctx context.Context, set int) error {
 	if set == 0 || recordedCommandSet(n.catalog) >= set {

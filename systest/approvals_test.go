@@ -84,8 +84,6 @@ func TestCallsThatNeedApprovalAreHeld(t *testing.T) {
 		"SetLockSettings": callOf(c.SetLockSettings, &adminv1.SetLockSettingsRequest{Max: "1d"}),
 		"InitKeys":        callOf(c.InitKeys, &adminv1.InitKeysRequest{Recovery: &adminv1.NewRecoveryKey{}}),
 		"RotateKeys":      callOf(c.RotateKeys, &adminv1.RotateKeysRequest{Lost: true}),
-		"SetArchive":      callOf(c.SetArchive, &adminv1.SetArchiveRequest{Url: web.Addr + "/bucket"}),
-		"RemoveArchive":   callOf(c.RemoveArchive, &adminv1.RemoveArchiveRequest{}),
 		"ShareDisk":       callOf(c.ShareDisk, &adminv1.ShareDiskRequest{Group: groupName, Disk: "image", Initiators: []string{siteInitiator}, Secret: "a-secret-of-16ch"}),
 		"AcceptEvents":    callOf(c.AcceptEvents, &adminv1.AcceptEventsRequest{Reason: "a test"}),
 	}
@@ -97,7 +95,16 @@ func TestCallsThatNeedApprovalAreHeld(t *testing.T) {
 	if held := b.heldRequests(t1); len(held) != len(calls) || strings.Contains(fmt.Sprint(held), "a-secret") {
 		t.Errorf("%d calls left the requests %v", len(calls), held)
 	}
-	b.failsWith("where nothing is locked")("", callOf(c.SetArchive, &adminv1.SetArchiveRequest{Url: b.dir})(b.ctx))
+	b.failsWith("waits for approval by two")("", callOf(c.SetArchive, &adminv1.SetArchiveRequest{Url: b.dir + "/archive", Rate: 1 << 20})(b.ctx))
+
+	// These wait for the delay too, so they succeed.
+	removal, err := c.RemoveArchive(b.ctx, &adminv1.RemoveArchiveRequest{})
+	b.must(err)
+	move, err := c.SetArchive(b.ctx, &adminv1.SetArchiveRequest{Url: b.dir})
+	b.must(err)
+	if removal.Held.GetApprovalsMissing() != 2 || move.Held.GetApprovalsMissing() != 2 || !strings.Contains(move.Held.Summary, "where nothing is locked") {
+		t.Errorf("the archive's removal is held as %v, and its move as %v", removal.Held, move.Held)
+	}
 }
 
 func TestABranchIsDroppedAfterTheDelay(t *testing.T) {

@@ -198,7 +198,8 @@ func TestSettingsCommandsCanBeRepeated(t *testing.T) {
 		node.refused(command, 4)
 	}
 	pending(len(changes))
-	for _, command := range settings { // None of the changes has taken effect.
+	node.expect("request cancel --all", 0, true) // Otherwise, setting a value again would cancel its change.
+	for _, command := range settings {           // None of the changes has taken effect.
 		node.again(command, 0)
 	}
 	// An operator cannot tell a right secret from a wrong one.

@@ -152,15 +152,16 @@ func (x *AlertChannel) GetSettings() *AlertChannelSettings {
 
 // AlertChannelSettings has the other values that an edit of a channel starts with.
 type AlertChannelSettings struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Recipients    []string               `protobuf:"bytes,1,rep,name=recipients,proto3" json:"recipients,omitempty"`
-	Smtp          string                 `protobuf:"bytes,2,opt,name=smtp,proto3" json:"smtp,omitempty"`
-	Sender        string                 `protobuf:"bytes,3,opt,name=sender,proto3" json:"sender,omitempty"`
-	Tls           string                 `protobuf:"bytes,4,opt,name=tls,proto3" json:"tls,omitempty"`
-	User          string                 `protobuf:"bytes,5,opt,name=user,proto3" json:"user,omitempty"`     // only of a mail server, because the user of a URL may be a secret
-	Stored        []string               `protobuf:"bytes,6,rep,name=stored,proto3" json:"stored,omitempty"` // which of "url", "password" and "ca" the channel has
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Recipients     []string               `protobuf:"bytes,1,rep,name=recipients,proto3" json:"recipients,omitempty"`
+	Smtp           string                 `protobuf:"bytes,2,opt,name=smtp,proto3" json:"smtp,omitempty"`
+	Sender         string                 `protobuf:"bytes,3,opt,name=sender,proto3" json:"sender,omitempty"`
+	Tls            string                 `protobuf:"bytes,4,opt,name=tls,proto3" json:"tls,omitempty"`
+	User           string                 `protobuf:"bytes,5,opt,name=user,proto3" json:"user,omitempty"`                                            // only of a mail server, because the user of a URL may be a secret
+	Stored         []string               `protobuf:"bytes,6,rep,name=stored,proto3" json:"stored,omitempty"`                                        // which of "url", "password" and "ca" the channel has
+	AutomaticHosts bool                   `protobuf:"varint,7,opt,name=automatic_hosts,json=automaticHosts,proto3" json:"automatic_hosts,omitempty"` // the site has chosen the hosts that get a copy
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AlertChannelSettings) Reset() {
@@ -233,6 +234,13 @@ func (x *AlertChannelSettings) GetStored() []string {
 		return x.Stored
 	}
 	return nil
+}
+
+func (x *AlertChannelSettings) GetAutomaticHosts() bool {
+	if x != nil {
+		return x.AutomaticHosts
+	}
+	return false
 }
 
 // AlertIncident is a problem of one object, from its start until its end is announced.
@@ -556,7 +564,7 @@ type PutAlertChannelRequest struct {
 	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`              // default: the kind, or the format of a webhook unless that is "json"
 	Level        string                 `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"`            // "Warning" (default) or "Critical"
 	Reports      *bool                  `protobuf:"varint,3,opt,name=reports,proto3,oneof" json:"reports,omitempty"` // default: only by e-mail
-	Hosts        string                 `protobuf:"bytes,4,opt,name=hosts,proto3" json:"hosts,omitempty"`            // default: "none" for a command or a channel with a password, otherwise "all"
+	Hosts        string                 `protobuf:"bytes,4,opt,name=hosts,proto3" json:"hosts,omitempty"`            // default: "all" for the first channel that is no command and has no password, otherwise "none"
 	Recipients   []string               `protobuf:"bytes,5,rep,name=recipients,proto3" json:"recipients,omitempty"`
 	Smtp         string                 `protobuf:"bytes,6,opt,name=smtp,proto3" json:"smtp,omitempty"`     // HOST or HOST:PORT
 	Sender       string                 `protobuf:"bytes,7,opt,name=sender,proto3" json:"sender,omitempty"` // the From address
@@ -731,6 +739,8 @@ type PutAlertChannelResponse struct {
 	Replaced      bool                   `protobuf:"varint,2,opt,name=replaced,proto3" json:"replaced,omitempty"`
 	Key           string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"` // set if a new signing key was made; it is never shown again
 	Warnings      []string               `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	KeptAs        string                 `protobuf:"bytes,5,opt,name=kept_as,json=keptAs,proto3" json:"kept_as,omitempty"` // the name under which the replaced channel still gets messages
+	Held          *HeldRequest           `protobuf:"bytes,30,opt,name=held,proto3" json:"held,omitempty"`                  // the removal of kept_as
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -793,6 +803,20 @@ func (x *PutAlertChannelResponse) GetWarnings() []string {
 	return nil
 }
 
+func (x *PutAlertChannelResponse) GetKeptAs() string {
+	if x != nil {
+		return x.KeptAs
+	}
+	return ""
+}
+
+func (x *PutAlertChannelResponse) GetHeld() *HeldRequest {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
 type DeleteAlertChannelRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -840,6 +864,8 @@ func (x *DeleteAlertChannelRequest) GetName() string {
 type DeleteAlertChannelResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Discarded     uint32                 `protobuf:"varint,1,opt,name=discarded,proto3" json:"discarded,omitempty"` // messages that were still waiting
+	Held          *HeldRequest           `protobuf:"bytes,30,opt,name=held,proto3" json:"held,omitempty"`           // set if the removal waits
+	Warnings      []string               `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -879,6 +905,20 @@ func (x *DeleteAlertChannelResponse) GetDiscarded() uint32 {
 		return x.Discarded
 	}
 	return 0
+}
+
+func (x *DeleteAlertChannelResponse) GetHeld() *HeldRequest {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+func (x *DeleteAlertChannelResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // SetAlertTimingRequest leaves what is not set as it is.
@@ -938,6 +978,8 @@ type SetAlertTimingResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Hold          *durationpb.Duration   `protobuf:"bytes,1,opt,name=hold,proto3" json:"hold,omitempty"`
 	Repeat        *durationpb.Duration   `protobuf:"bytes,2,opt,name=repeat,proto3" json:"repeat,omitempty"`
+	Held          *HeldRequest           `protobuf:"bytes,30,opt,name=held,proto3" json:"held,omitempty"` // set if the change waits; hold and repeat are then the present values
+	Warnings      []string               `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -982,6 +1024,20 @@ func (x *SetAlertTimingResponse) GetHold() *durationpb.Duration {
 func (x *SetAlertTimingResponse) GetRepeat() *durationpb.Duration {
 	if x != nil {
 		return x.Repeat
+	}
+	return nil
+}
+
+func (x *SetAlertTimingResponse) GetHeld() *HeldRequest {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+func (x *SetAlertTimingResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -1146,7 +1202,7 @@ var File_admin_v1_alert_proto protoreflect.FileDescriptor
 
 const file_admin_v1_alert_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/alert.proto\x12\x10redoubt.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xeb\x02\n" +
+	"\x14admin/v1/alert.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/requests.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xeb\x02\n" +
 	"\fAlertChannel\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
@@ -1159,7 +1215,7 @@ const file_admin_v1_alert_proto_rawDesc = "" +
 	"\x05error\x18\t \x01(\tR\x05error\x12?\n" +
 	"\rlast_delivery\x18\n" +
 	" \x01(\v2\x1a.google.protobuf.TimestampR\flastDelivery\x12B\n" +
-	"\bsettings\x18\v \x01(\v2&.redoubt.admin.v1.AlertChannelSettingsR\bsettings\"\xa0\x01\n" +
+	"\bsettings\x18\v \x01(\v2&.redoubt.admin.v1.AlertChannelSettingsR\bsettings\"\xc9\x01\n" +
 	"\x14AlertChannelSettings\x12\x1e\n" +
 	"\n" +
 	"recipients\x18\x01 \x03(\tR\n" +
@@ -1168,7 +1224,8 @@ const file_admin_v1_alert_proto_rawDesc = "" +
 	"\x06sender\x18\x03 \x01(\tR\x06sender\x12\x10\n" +
 	"\x03tls\x18\x04 \x01(\tR\x03tls\x12\x12\n" +
 	"\x04user\x18\x05 \x01(\tR\x04user\x12\x16\n" +
-	"\x06stored\x18\x06 \x03(\tR\x06stored\"\xd3\x01\n" +
+	"\x06stored\x18\x06 \x03(\tR\x06stored\x12'\n" +
+	"\x0fautomatic_hosts\x18\a \x01(\bR\x0eautomaticHosts\"\xd3\x01\n" +
 	"\rAlertIncident\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06object\x18\x02 \x01(\tR\x06object\x12\x14\n" +
@@ -1218,22 +1275,28 @@ const file_admin_v1_alert_proto_rawDesc = "" +
 	"\rheartbeat_url\x18\x10 \x01(\tB\x03\x80\x01\x01R\fheartbeatUrl\x12\x12\n" +
 	"\x04keep\x18\x11 \x03(\tR\x04keepB\n" +
 	"\n" +
-	"\b_reports\"\xa2\x01\n" +
+	"\b_reports\"\xee\x01\n" +
 	"\x17PutAlertChannelResponse\x128\n" +
 	"\achannel\x18\x01 \x01(\v2\x1e.redoubt.admin.v1.AlertChannelR\achannel\x12\x1a\n" +
 	"\breplaced\x18\x02 \x01(\bR\breplaced\x12\x15\n" +
 	"\x03key\x18\x03 \x01(\tB\x03\x80\x01\x01R\x03key\x12\x1a\n" +
-	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"/\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\x12\x17\n" +
+	"\akept_as\x18\x05 \x01(\tR\x06keptAs\x121\n" +
+	"\x04held\x18\x1e \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\x04held\"/\n" +
 	"\x19DeleteAlertChannelRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\":\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x89\x01\n" +
 	"\x1aDeleteAlertChannelResponse\x12\x1c\n" +
-	"\tdiscarded\x18\x01 \x01(\rR\tdiscarded\"y\n" +
+	"\tdiscarded\x18\x01 \x01(\rR\tdiscarded\x121\n" +
+	"\x04held\x18\x1e \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\x04held\x12\x1a\n" +
+	"\bwarnings\x18d \x03(\tR\bwarnings\"y\n" +
 	"\x15SetAlertTimingRequest\x12-\n" +
 	"\x04hold\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x04hold\x121\n" +
-	"\x06repeat\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06repeat\"z\n" +
+	"\x06repeat\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06repeat\"\xc9\x01\n" +
 	"\x16SetAlertTimingResponse\x12-\n" +
 	"\x04hold\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x04hold\x121\n" +
-	"\x06repeat\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06repeat\"'\n" +
+	"\x06repeat\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06repeat\x121\n" +
+	"\x04held\x18\x1e \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\x04held\x12\x1a\n" +
+	"\bwarnings\x18d \x03(\tR\bwarnings\"'\n" +
 	"\x11TestAlertsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"c\n" +
 	"\x12TestAlertsResponse\x12\x16\n" +
@@ -1275,6 +1338,7 @@ var file_admin_v1_alert_proto_goTypes = []any{
 	(*AlertTest)(nil),                  // 14: redoubt.admin.v1.AlertTest
 	(*timestamppb.Timestamp)(nil),      // 15: google.protobuf.Timestamp
 	(*durationpb.Duration)(nil),        // 16: google.protobuf.Duration
+	(*HeldRequest)(nil),                // 17: redoubt.admin.v1.HeldRequest
 }
 var file_admin_v1_alert_proto_depIdxs = []int32{
 	15, // 0: redoubt.admin.v1.AlertChannel.last_delivery:type_name -> google.protobuf.Timestamp
@@ -1288,16 +1352,19 @@ var file_admin_v1_alert_proto_depIdxs = []int32{
 	16, // 8: redoubt.admin.v1.ListAlertsResponse.hold:type_name -> google.protobuf.Duration
 	16, // 9: redoubt.admin.v1.ListAlertsResponse.repeat:type_name -> google.protobuf.Duration
 	0,  // 10: redoubt.admin.v1.PutAlertChannelResponse.channel:type_name -> redoubt.admin.v1.AlertChannel
-	16, // 11: redoubt.admin.v1.SetAlertTimingRequest.hold:type_name -> google.protobuf.Duration
-	16, // 12: redoubt.admin.v1.SetAlertTimingRequest.repeat:type_name -> google.protobuf.Duration
-	16, // 13: redoubt.admin.v1.SetAlertTimingResponse.hold:type_name -> google.protobuf.Duration
-	16, // 14: redoubt.admin.v1.SetAlertTimingResponse.repeat:type_name -> google.protobuf.Duration
-	14, // 15: redoubt.admin.v1.TestAlertsResponse.results:type_name -> redoubt.admin.v1.AlertTest
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	17, // 11: redoubt.admin.v1.PutAlertChannelResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	17, // 12: redoubt.admin.v1.DeleteAlertChannelResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	16, // 13: redoubt.admin.v1.SetAlertTimingRequest.hold:type_name -> google.protobuf.Duration
+	16, // 14: redoubt.admin.v1.SetAlertTimingRequest.repeat:type_name -> google.protobuf.Duration
+	16, // 15: redoubt.admin.v1.SetAlertTimingResponse.hold:type_name -> google.protobuf.Duration
+	16, // 16: redoubt.admin.v1.SetAlertTimingResponse.repeat:type_name -> google.protobuf.Duration
+	17, // 17: redoubt.admin.v1.SetAlertTimingResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	14, // 18: redoubt.admin.v1.TestAlertsResponse.results:type_name -> redoubt.admin.v1.AlertTest
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_alert_proto_init() }
@@ -1305,6 +1372,7 @@ func file_admin_v1_alert_proto_init() {
 	if File_admin_v1_alert_proto != nil {
 		return
 	}
+	file_admin_v1_requests_proto_init()
 	file_admin_v1_alert_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

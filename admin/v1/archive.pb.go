@@ -184,6 +184,7 @@ type SetArchiveResponse struct {
 	Archive       *Archive               `protobuf:"bytes,1,opt,name=archive,proto3" json:"archive,omitempty"`
 	MonthlyCost   *ArchiveCost           `protobuf:"bytes,2,opt,name=monthly_cost,json=monthlyCost,proto3" json:"monthly_cost,omitempty"`
 	OtherArchives uint32                 `protobuf:"varint,3,opt,name=other_archives,json=otherArchives,proto3" json:"other_archives,omitempty"` // how many of other_archive_keys were stored
+	Held          *HeldRequest           `protobuf:"bytes,30,opt,name=held,proto3" json:"held,omitempty"`                                        // set if the change waits; archive is then the present one
 	Warnings      []string               `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -238,6 +239,13 @@ func (x *SetArchiveResponse) GetOtherArchives() uint32 {
 		return x.OtherArchives
 	}
 	return 0
+}
+
+func (x *SetArchiveResponse) GetHeld() *HeldRequest {
+	if x != nil {
+		return x.Held
+	}
+	return nil
 }
 
 func (x *SetArchiveResponse) GetWarnings() []string {
@@ -354,7 +362,9 @@ func (*RemoveArchiveRequest) Descriptor() ([]byte, []int) {
 
 type RemoveArchiveResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Url           string                 `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"` // of the archive that is no longer used
+	Url           string                 `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`    // of the archive that is no longer used
+	Held          *HeldRequest           `protobuf:"bytes,30,opt,name=held,proto3" json:"held,omitempty"` // set if the removal waits
+	Warnings      []string               `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -394,6 +404,20 @@ func (x *RemoveArchiveResponse) GetUrl() string {
 		return x.Url
 	}
 	return ""
+}
+
+func (x *RemoveArchiveResponse) GetHeld() *HeldRequest {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+func (x *RemoveArchiveResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type GetArchiveRequest struct {
@@ -1165,7 +1189,7 @@ var File_admin_v1_archive_proto protoreflect.FileDescriptor
 
 const file_admin_v1_archive_proto_rawDesc = "" +
 	"\n" +
-	"\x16admin/v1/archive.proto\x12\x10redoubt.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x95\x04\n" +
+	"\x16admin/v1/archive.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/requests.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x95\x04\n" +
 	"\x11SetArchiveRequest\x12\x15\n" +
 	"\x03url\x18\x01 \x01(\tB\x03\x80\x01\x01R\x03url\x12\x16\n" +
 	"\x06region\x18\x02 \x01(\tR\x06region\x12\x0e\n" +
@@ -1186,11 +1210,12 @@ const file_admin_v1_archive_proto_rawDesc = "" +
 	"addressing\x12#\n" +
 	"\rstorage_class\x18\f \x01(\tR\fstorageClass\x121\n" +
 	"\x12other_archive_keys\x18\r \x03(\fB\x03\x80\x01\x01R\x10otherArchiveKeys\x12)\n" +
-	"\x10keep_credentials\x18\x1e \x01(\bR\x0fkeepCredentials\"\xce\x01\n" +
+	"\x10keep_credentials\x18\x1e \x01(\bR\x0fkeepCredentials\"\x81\x02\n" +
 	"\x12SetArchiveResponse\x123\n" +
 	"\aarchive\x18\x01 \x01(\v2\x19.redoubt.admin.v1.ArchiveR\aarchive\x12@\n" +
 	"\fmonthly_cost\x18\x02 \x01(\v2\x1d.redoubt.admin.v1.ArchiveCostR\vmonthlyCost\x12%\n" +
-	"\x0eother_archives\x18\x03 \x01(\rR\rotherArchives\x12\x1a\n" +
+	"\x0eother_archives\x18\x03 \x01(\rR\rotherArchives\x121\n" +
+	"\x04held\x18\x1e \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\x04held\x12\x1a\n" +
 	"\bwarnings\x18d \x03(\tR\bwarnings\"\x9e\x01\n" +
 	"\vArchiveCost\x12\x1a\n" +
 	"\brequests\x18\x01 \x01(\x04R\brequests\x12)\n" +
@@ -1198,9 +1223,11 @@ const file_admin_v1_archive_proto_rawDesc = "" +
 	"\n" +
 	"disk_bytes\x18\x03 \x01(\x04R\tdiskBytes\x12)\n" +
 	"\x10assumed_schedule\x18\x04 \x01(\tR\x0fassumedSchedule\"\x16\n" +
-	"\x14RemoveArchiveRequest\")\n" +
+	"\x14RemoveArchiveRequest\"x\n" +
 	"\x15RemoveArchiveResponse\x12\x10\n" +
-	"\x03url\x18\x01 \x01(\tR\x03url\")\n" +
+	"\x03url\x18\x01 \x01(\tR\x03url\x121\n" +
+	"\x04held\x18\x1e \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\x04held\x12\x1a\n" +
+	"\bwarnings\x18d \x03(\tR\bwarnings\")\n" +
 	"\x11GetArchiveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\xba\x01\n" +
 	"\x12GetArchiveResponse\x123\n" +
@@ -1303,34 +1330,37 @@ var file_admin_v1_archive_proto_goTypes = []any{
 	(*ArchiveUpload)(nil),         // 11: redoubt.admin.v1.ArchiveUpload
 	(*ArchivedPoint)(nil),         // 12: redoubt.admin.v1.ArchivedPoint
 	(*durationpb.Duration)(nil),   // 13: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
+	(*HeldRequest)(nil),           // 14: redoubt.admin.v1.HeldRequest
+	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
 }
 var file_admin_v1_archive_proto_depIdxs = []int32{
 	13, // 0: redoubt.admin.v1.SetArchiveRequest.max_keep:type_name -> google.protobuf.Duration
 	13, // 1: redoubt.admin.v1.SetArchiveRequest.verify_every:type_name -> google.protobuf.Duration
 	9,  // 2: redoubt.admin.v1.SetArchiveResponse.archive:type_name -> redoubt.admin.v1.Archive
 	2,  // 3: redoubt.admin.v1.SetArchiveResponse.monthly_cost:type_name -> redoubt.admin.v1.ArchiveCost
-	9,  // 4: redoubt.admin.v1.GetArchiveResponse.archive:type_name -> redoubt.admin.v1.Archive
-	10, // 5: redoubt.admin.v1.GetArchiveResponse.groups:type_name -> redoubt.admin.v1.GroupArchive
-	12, // 6: redoubt.admin.v1.GetArchiveResponse.points:type_name -> redoubt.admin.v1.ArchivedPoint
-	13, // 7: redoubt.admin.v1.ArchivePointRequest.keep:type_name -> google.protobuf.Duration
-	13, // 8: redoubt.admin.v1.ArchivePointResponse.keep:type_name -> google.protobuf.Duration
-	14, // 9: redoubt.admin.v1.ArchivePointResponse.requested:type_name -> google.protobuf.Timestamp
-	13, // 10: redoubt.admin.v1.Archive.max_keep:type_name -> google.protobuf.Duration
-	13, // 11: redoubt.admin.v1.Archive.verify_every:type_name -> google.protobuf.Duration
-	14, // 12: redoubt.admin.v1.Archive.collected:type_name -> google.protobuf.Timestamp
-	12, // 13: redoubt.admin.v1.GroupArchive.newest:type_name -> redoubt.admin.v1.ArchivedPoint
-	14, // 14: redoubt.admin.v1.GroupArchive.current:type_name -> google.protobuf.Timestamp
-	14, // 15: redoubt.admin.v1.GroupArchive.verified:type_name -> google.protobuf.Timestamp
-	11, // 16: redoubt.admin.v1.GroupArchive.upload:type_name -> redoubt.admin.v1.ArchiveUpload
-	14, // 17: redoubt.admin.v1.ArchivedPoint.time:type_name -> google.protobuf.Timestamp
-	14, // 18: redoubt.admin.v1.ArchivedPoint.archived:type_name -> google.protobuf.Timestamp
-	14, // 19: redoubt.admin.v1.ArchivedPoint.locked_until:type_name -> google.protobuf.Timestamp
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	14, // 4: redoubt.admin.v1.SetArchiveResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	14, // 5: redoubt.admin.v1.RemoveArchiveResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	9,  // 6: redoubt.admin.v1.GetArchiveResponse.archive:type_name -> redoubt.admin.v1.Archive
+	10, // 7: redoubt.admin.v1.GetArchiveResponse.groups:type_name -> redoubt.admin.v1.GroupArchive
+	12, // 8: redoubt.admin.v1.GetArchiveResponse.points:type_name -> redoubt.admin.v1.ArchivedPoint
+	13, // 9: redoubt.admin.v1.ArchivePointRequest.keep:type_name -> google.protobuf.Duration
+	13, // 10: redoubt.admin.v1.ArchivePointResponse.keep:type_name -> google.protobuf.Duration
+	15, // 11: redoubt.admin.v1.ArchivePointResponse.requested:type_name -> google.protobuf.Timestamp
+	13, // 12: redoubt.admin.v1.Archive.max_keep:type_name -> google.protobuf.Duration
+	13, // 13: redoubt.admin.v1.Archive.verify_every:type_name -> google.protobuf.Duration
+	15, // 14: redoubt.admin.v1.Archive.collected:type_name -> google.protobuf.Timestamp
+	12, // 15: redoubt.admin.v1.GroupArchive.newest:type_name -> redoubt.admin.v1.ArchivedPoint
+	15, // 16: redoubt.admin.v1.GroupArchive.current:type_name -> google.protobuf.Timestamp
+	15, // 17: redoubt.admin.v1.GroupArchive.verified:type_name -> google.protobuf.Timestamp
+	11, // 18: redoubt.admin.v1.GroupArchive.upload:type_name -> redoubt.admin.v1.ArchiveUpload
+	15, // 19: redoubt.admin.v1.ArchivedPoint.time:type_name -> google.protobuf.Timestamp
+	15, // 20: redoubt.admin.v1.ArchivedPoint.archived:type_name -> google.protobuf.Timestamp
+	15, // 21: redoubt.admin.v1.ArchivedPoint.locked_until:type_name -> google.protobuf.Timestamp
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_archive_proto_init() }
@@ -1338,6 +1368,7 @@ func file_admin_v1_archive_proto_init() {
 	if File_admin_v1_archive_proto != nil {
 		return
 	}
+	file_admin_v1_requests_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

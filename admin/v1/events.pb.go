@@ -651,8 +651,9 @@ func (x *AcceptEventsResponse) GetNotes() []string {
 
 type ForwardEventsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	To            string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`                                 // "local", "udp://HOST[:PORT]", "tcp://HOST[:PORT]" or "off"
+	To            string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`                                 // "local", "tls://HOST[:PORT]", "udp://HOST[:PORT]", "tcp://HOST[:PORT]" or "off"
 	FromStart     bool                   `protobuf:"varint,2,opt,name=from_start,json=fromStart,proto3" json:"from_start,omitempty"` // also send the events that are already in the log
+	Ca            string                 `protobuf:"bytes,3,opt,name=ca,proto3" json:"ca,omitempty"`                                 // PEM certificates to trust for TLS; empty: those stored for this destination, or the system's
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -701,9 +702,18 @@ func (x *ForwardEventsRequest) GetFromStart() bool {
 	return false
 }
 
+func (x *ForwardEventsRequest) GetCa() string {
+	if x != nil {
+		return x.Ca
+	}
+	return ""
+}
+
 type ForwardEventsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	To            string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`
+	Held          *HeldRequest           `protobuf:"bytes,30,opt,name=held,proto3" json:"held,omitempty"` // set if the change waits; to is then the present destination
+	Warnings      []string               `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -743,6 +753,20 @@ func (x *ForwardEventsResponse) GetTo() string {
 		return x.To
 	}
 	return ""
+}
+
+func (x *ForwardEventsResponse) GetHeld() *HeldRequest {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+func (x *ForwardEventsResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type GetEventForwardingRequest struct {
@@ -845,7 +869,7 @@ var File_admin_v1_events_proto protoreflect.FileDescriptor
 
 const file_admin_v1_events_proto_rawDesc = "" +
 	"\n" +
-	"\x15admin/v1/events.proto\x12\x10redoubt.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x94\x03\n" +
+	"\x15admin/v1/events.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/requests.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x94\x03\n" +
 	"\x05Event\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\tR\x04hash\x12#\n" +
@@ -903,13 +927,16 @@ const file_admin_v1_events_proto_rawDesc = "" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"H\n" +
 	"\x14AcceptEventsResponse\x12\x1a\n" +
 	"\baccepted\x18\x01 \x03(\tR\baccepted\x12\x14\n" +
-	"\x05notes\x18\x02 \x03(\tR\x05notes\"E\n" +
+	"\x05notes\x18\x02 \x03(\tR\x05notes\"U\n" +
 	"\x14ForwardEventsRequest\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12\x1d\n" +
 	"\n" +
-	"from_start\x18\x02 \x01(\bR\tfromStart\"'\n" +
+	"from_start\x18\x02 \x01(\bR\tfromStart\x12\x0e\n" +
+	"\x02ca\x18\x03 \x01(\tR\x02ca\"v\n" +
 	"\x15ForwardEventsResponse\x12\x0e\n" +
-	"\x02to\x18\x01 \x01(\tR\x02to\"\x1b\n" +
+	"\x02to\x18\x01 \x01(\tR\x02to\x121\n" +
+	"\x04held\x18\x1e \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\x04held\x12\x1a\n" +
+	"\bwarnings\x18d \x03(\tR\bwarnings\"\x1b\n" +
 	"\x19GetEventForwardingRequest\"\\\n" +
 	"\x1aGetEventForwardingResponse\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12\x18\n" +
@@ -944,6 +971,7 @@ var file_admin_v1_events_proto_goTypes = []any{
 	nil,                                // 11: redoubt.admin.v1.ListEventsResponse.SentencesEntry
 	(*timestamppb.Timestamp)(nil),      // 12: google.protobuf.Timestamp
 	(*durationpb.Duration)(nil),        // 13: google.protobuf.Duration
+	(*HeldRequest)(nil),                // 14: redoubt.admin.v1.HeldRequest
 }
 var file_admin_v1_events_proto_depIdxs = []int32{
 	12, // 0: redoubt.admin.v1.Event.time:type_name -> google.protobuf.Timestamp
@@ -952,11 +980,12 @@ var file_admin_v1_events_proto_depIdxs = []int32{
 	13, // 3: redoubt.admin.v1.ListEventsRequest.wait:type_name -> google.protobuf.Duration
 	0,  // 4: redoubt.admin.v1.ListEventsResponse.events:type_name -> redoubt.admin.v1.Event
 	11, // 5: redoubt.admin.v1.ListEventsResponse.sentences:type_name -> redoubt.admin.v1.ListEventsResponse.SentencesEntry
-	6,  // [6:6] is the sub-list for method output_type
-	6,  // [6:6] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	14, // 6: redoubt.admin.v1.ForwardEventsResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	7,  // [7:7] is the sub-list for method output_type
+	7,  // [7:7] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_events_proto_init() }
@@ -964,6 +993,7 @@ func file_admin_v1_events_proto_init() {
 	if File_admin_v1_events_proto != nil {
 		return
 	}
+	file_admin_v1_requests_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -9,8 +9,8 @@ import (
 )
 
 // KnownCommandSet numbers the commands that this program knows. Raise it with each release that
-// adds commands, and list them in newCommands.
-func KnownCommandSet() int { return 9 }
+// adds commands, and list them in newCommands. Raise it too for documents that older nodes would misread.
+func KnownCommandSet() int { return 10 }
 
 // newCommands has the command set of each command that the oldest accepted peer does not know.
 var newCommands = map[kind]int{}

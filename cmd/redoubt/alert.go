@@ -130,8 +130,13 @@ func printAlertTests(w io.Writer, r *adminv1.TestAlertsResponse) {
 func alertRemoveCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove CHANNEL", Short: "remove an alert channel and its waiting messages", Args: args("CHANNEL"),
+		Long: "A channel that has delivered a message is told of its removal, and keeps working during the site's delay.",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).DeleteAlertChannel, &adminv1.DeleteAlertChannelRequest{Name: args[0]}, func(w io.Writer, r *adminv1.DeleteAlertChannelResponse) {
+				if r.Held != nil {
+					fmt.Fprintf(w, "channel %s keeps working until request %s has run\n", args[0], r.Held.Id)
+					return
+				}
 				fmt.Fprintf(w, "channel %s is removed\n", args[0])
 				if r.Discarded > 0 {
 					fmt.Fprintf(w, "undelivered messages discarded: %d\n", r.Discarded)

@@ -46,8 +46,11 @@ monitor notices when it cannot.
 Secrets are read from files; the file - is standard input.
 
 A protected host alerts by itself when it cannot reach the secondary site. For that it needs a copy
-of the channel, secrets included. By default all hosts get one, unless the channel has a password
-or is a command.`,
+of the channel, secrets included. By default all hosts get the first channel that has no password
+and is no command, and no other.
+
+A replacement works at once. If it could tell anyone less, the old channel also keeps getting messages
+during the site's delay, as NAME-old. A longer hold time or fewer reminders wait for that delay.`,
 		Example: `  redoubt alert setup --email ops@example.org --smtp mail.example.org
   redoubt alert setup --webhook slack-url.txt
   redoubt alert setup --heartbeat ping-url.txt
@@ -211,6 +214,9 @@ func printNewChannel(w io.Writer, r *adminv1.PutAlertChannelResponse, changed bo
 		verb = "unchanged"
 	} else if r.Replaced {
 		verb = "replaced"
+	}
+	if r.KeptAs != "" {
+		fmt.Fprintf(w, "the replaced channel keeps working as %s until it is removed\n", r.KeptAs)
 	}
 	if ch.Kind == "heartbeat" {
 		fmt.Fprintf(w, "channel %s is %s: %s is called every minute while the site can send alerts\n", ch.Name, verb, ch.Destination)

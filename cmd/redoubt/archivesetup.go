@@ -29,7 +29,8 @@ func archiveSetupCommand(a *app) *cobra.Command {
 able to reach the bucket. The site needs a recovery key, which is all that opens the archive if the site is lost.
 A folder has no lock, and every node must have the same one mounted at that path.
 
-Run the command again with the same URL to replace the credentials. Options that you omit keep their values.`,
+Run the command again with the same URL to replace the credentials. Options that you omit keep their values.
+If groups depend on the archive, another URL, a shorter lock or less verification waits for the site's delay.`,
 		Example: "  redoubt archive setup --bucket https://s3.example.org/vault --credentials s3.ini",
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			r, err := s.request(c)
@@ -39,6 +40,11 @@ Run the command again with the same URL to replace the credentials. Options that
 			out, err := ask(c.Context(), a, (*admin.Client).SetArchive, r)
 			if err != nil {
 				return err
+			}
+			if out.Held != nil {
+				return a.show(out, func(w io.Writer) {
+					fmt.Fprintf(w, "the archive stays as it is until request %s has run\n", out.Held.Id)
+				})
 			}
 			if int(out.OtherArchives) != len(r.OtherArchiveKeys) || r.Addressing+r.StorageClass != "" && out.MonthlyCost == nil {
 				return ignoredByNode("--addressing, --storage-class, and all but the newest archive of --key")

@@ -196,9 +196,13 @@ func archiveRemoveCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove", Short: "stop archiving, and forget the bucket's credentials", Args: args(),
 		Long: `Nothing in the bucket changes, but locks are no longer extended and expired data is no longer deleted.
-Setting up the same URL again continues the archive.`,
+Setting up the same URL again continues the archive. If groups depend on it, the removal waits for the site's delay.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).RemoveArchive, &adminv1.RemoveArchiveRequest{}, func(w io.Writer, r *adminv1.RemoveArchiveResponse) {
+				if r.Held != nil {
+					fmt.Fprintf(w, "the site keeps archiving to %s until request %s has run\n", r.Url, r.Held.Id)
+					return
+				}
 				fmt.Fprintf(w, "the site no longer archives to %s; the points there are unchanged\n", r.Url)
 			})
 		}),

@@ -161,16 +161,30 @@ func eventsAcceptCommand(a *app) *cobra.Command {
 
 func eventsForwardCommand(a *app) *cobra.Command {
 	var fromStart bool
+	var caFile string
 	c := &cobra.Command{
 		Use: "forward [DESTINATION]", Short: "send events to syslog, or show where they are sent", Args: args("[DESTINATION]"),
-		Long: "DESTINATION is tcp://HOST[:PORT], udp://HOST[:PORT], local (the syslog of the current leader) or off. The default port is 514.",
+		Long: `DESTINATION is tls://HOST[:PORT], the unencrypted tcp://HOST[:PORT] or udp://HOST[:PORT], local (the syslog of
+the current leader) or off. The default port is 6514 with TLS, and otherwise 514.
+
+Changing a destination that works waits for the site's delay.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return askAndShow(c.Context(), a, (*admin.Client).ForwardEvents, &adminv1.ForwardEventsRequest{To: args[0], FromStart: fromStart},
+				q := &adminv1.ForwardEventsRequest{To: args[0], FromStart: fromStart}
+				if caFile != "" {
+					var err error
+					if q.Ca, err = readTextFile(c, caFile); err != nil {
+						return &redoubt.Error{Op: "read the CA file", Object: caFile, Err: err}
+					}
+				}
+				return askAndShow(c.Context(), a, (*admin.Client).ForwardEvents, q,
 					func(w io.Writer, r *adminv1.ForwardEventsResponse) { fields(w, "forwarding", r.To) })
 			}
 			if fromStart {
 				return usage(c, "usage: "+c.UseLine(), "--from-start needs a DESTINATION")
+			}
+			if caFile != "" {
+				return usage(c, "usage: "+c.UseLine(), "--ca-file needs a DESTINATION")
 			}
 			effect.Note(c.Context(), false)
 			return askAndShow(c.Context(), a, (*admin.Client).GetEventForwarding, &adminv1.GetEventForwardingRequest{}, func(w io.Writer, r *adminv1.GetEventForwardingResponse) {
@@ -179,5 +193,6 @@ func eventsForwardCommand(a *app) *cobra.Command {
 		}),
 	}
 	c.Flags().BoolVar(&fromStart, "from-start", false, "also send the events that are already in the log")
+	c.Flags().StringVar(&caFile, "ca-file", "", "PEM `FILE` with the private CA that signed the server's certificate")
 	return c
 }

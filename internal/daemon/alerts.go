@@ -12,7 +12,7 @@ import (
 // sendAlerts runs the alerts of each role. It comes before serveHosts, and before anything that
 // asks svc for its status.
 func sendAlerts(n *node, svc *service.Service, src *sourceRole, tgt *targetRole) (stop func() error) {
-	o := alert.Options{Logger: n.log, Record: n.events.Record, FS: vfs.OS, Dir: n.cfg.DataDir, HealthRounds: svc.HealthRounds, Status: svc.GetStatus, Transport: &alert.Transport{
+	o := alert.Options{Logger: n.log, Record: n.events.Record, FS: vfs.OS, Dir: n.cfg.DataDir, KeyDir: n.cfg.Identity, HealthRounds: svc.HealthRounds, Status: svc.GetStatus, Transport: &alert.Transport{
 		Site: n.cred.SiteName, Sender: n.cfg.Name, Scripts: hook.Dir(n.cfg.Scripts), Dial: n.machine.Dial}}
 	var undo cleanup
 	var view alert.View
@@ -23,7 +23,8 @@ func sendAlerts(n *node, svc *service.Service, src *sourceRole, tgt *targetRole)
 	}
 	if tgt != nil {
 		view = append(view, tgt.node.Catalog())
-		alert.ServeHosts(tgt.hosts, tgt.node)
+		o.Transport.Keys = tgt.keys
+		alert.ServeHosts(tgt.hosts, tgt.node, tgt.keys)
 		undo.add(inBackground(func(ctx context.Context) { alert.RunSite(ctx, o, tgt.node) }))
 		watch(alert.WatchQuorum(o, tgt.node))
 	}

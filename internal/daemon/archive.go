@@ -30,7 +30,7 @@ func (t *targetRole) newArchiver(n *node) *archiver.Archiver {
 }
 
 func (t *targetRole) settingsReader() *sitesettings.Reader {
-	return &sitesettings.Reader{Catalog: t.node.Catalog, Policies: t.policies, Recovery: t.keys.Recovery, Mappings: dispatch.ExportMappings,
+	return &sitesettings.Reader{Catalog: t.node.Catalog, Policies: t.policies, Recovery: t.keys.Recovery, Keys: t.keys, Mappings: dispatch.ExportMappings,
 		Shares:  func(withSecrets bool) ([]*adminv1.ShareDiskRequest, error) { return t.shares.Export(withSecrets) },
 		VCenter: func(withPassword bool) (vcenter.Connection, error) { return t.guests.Export(withPassword) },
 		Archive: func() (*adminv1.SetArchiveRequest, error) { return t.archiver.Export() }} // These three may be created later.

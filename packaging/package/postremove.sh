@@ -13,7 +13,7 @@ purge)
 		/usr/lib/systemd/system-shutdown/redoubt-server /.redoubt-reboot
 	for etc in /etc/redoubt /etc/redoubt-source /etc/redoubt-target; do
 		id=$etc/identity
-		for f in "$etc/redoubtd.yaml" "$id/node.key" "$id/node.crt" "$id/ca.crt" "$id/retired.crt" "$id/site.json" "$id/site.pub" "$id/joining.key" "$id/new-site" "$id"/authority-*.key; do
+		for f in "$etc/redoubtd.yaml" "$id/node.key" "$id/node.crt" "$id/ca.crt" "$id/retired.crt" "$id/site.json" "$id/site.pub" "$id/joining.key" "$id/new-site" "$id"/authority-*.key "$id"/alerts-*.key; do
 			[ -e "$f" ] || continue
 			echo "redoubt: deleting $f"
 			rm "$f"

@@ -524,10 +524,11 @@ var tiers = append([]*group{
 	{
 		name:  "Alerts of real daemons, which mostly wait for hold times and elections",
 		tier:  platform,
-		tests: map[string]string{"systest": `TestAlertsSurviveKillsAndBadReceivers`},
+		tests: map[string]string{"systest": `TestAlertsSurviveKillsAndBadReceivers|TestAlertsAndTheArchiveGoOnlyAfterTheDelay`},
 		code: []string{
 			"internal/monitor/alert/", "internal/monitor/events/", "internal/daemon/alerts.go", "internal/daemon/service/alerts.go",
 			"internal/daemon/service/events_monitor.go", "cmd/redoubt/alert", "systest/alerts_test.go",
+			"internal/daemon/service/safeguards_alerts.go", "internal/daemon/service/safeguards_archive.go", "systest/alertsafeguards_test.go",
 		},
 	},
 	{

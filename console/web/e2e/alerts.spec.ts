@@ -35,6 +35,7 @@ test("a channel is added, tested, edited and removed, and an incident is listed"
   expect(signed).toBeGreaterThan(0);
 
   await button(page, "Edit").click();
+  await expect(page.getByLabel("Hosts that get a copy")).toHaveValue(""); // It stays automatic.
   await page.getByLabel("URL").fill(`${url}2`);
   await expect(page.getByRole("dialog")).toContainText("enter the token again");
   const move = await equivalent(page, "--password-file");

@@ -26,7 +26,7 @@ func (p *parser) events() {
 	}
 	p.file.Forwarding, p.file.keys[settingForwarding] = &t.Forward, "events"
 	if t.Forward != "" {
-		p.check("events.forward", events.CheckDestination(t.Forward))
+		p.check("events.forward", events.CheckDestination(t.Forward, ""))
 	}
 }
 

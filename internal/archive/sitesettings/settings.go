@@ -109,6 +109,7 @@ type Sealed struct {
 // A Reader reads the settings on a node. It is safe for concurrent use.
 type Reader struct {
 	Catalog  func() *catalog.Catalog
+	Keys     alert.Keys
 	Policies *store.Store
 	Recovery func() (secret.Recipient, error)
 	Mappings func(*catalog.Catalog) (map[string]map[string]string, error) // by group, and that of all VMs under ""
@@ -123,7 +124,7 @@ type Reader struct {
 func (r *Reader) Public() (*Settings, error) {
 	c := r.Catalog()
 	policies, labels, badPolicies := r.Policies.Export()
-	_, hold, repeat, badAlerts := alert.Export(c)
+	hold, repeat, badAlerts := alert.Timing(c)
 	safeguards, badSafeguards := requests.GetSettings(c)
 	links, badLinks := link.Limits(c)
 	mappings, badMappings := r.Mappings(c)
@@ -166,7 +167,7 @@ func (r *Reader) readAccess(withSecrets bool) (Access, error) {
 // Read returns the Settings for the archive, as JSON. The result changes only if the settings or the recovery key do.
 func (r *Reader) Read() (json.RawMessage, error) {
 	s, unreadable := r.Public()
-	channels, _, _, badAlerts := alert.Export(r.Catalog())
+	channels, badAlerts := alert.Export(r.Catalog(), r.Keys)
 	access, badAccess := r.readAccess(true)
 	err := cmp.Or(unreadable, badAlerts, badAccess)
 	if err != nil {

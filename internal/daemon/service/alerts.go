@@ -63,7 +63,11 @@ func (s *alerts) PutAlertChannel(ctx context.Context, r *adminv1.PutAlertChannel
 			return nil, err
 		}
 	}
-	out, err := alert.PutChannel(ctx, s.target.Node, r)
+	delay, err := s.target.weakeningDelay()
+	if err != nil {
+		return nil, err
+	}
+	out, err := alert.PutChannel(ctx, s.target.Node, r, alert.PutOptions{Keys: s.target.Keys, KeepReplaced: delay > 0})
 	if err == nil && r.GetScript() != "" {
 		if warning := s.transport.ScriptWarning(r.GetScript()); warning != "" {
 			out.Warnings = append(out.Warnings, warning)

@@ -162,7 +162,11 @@ func (s *eventLog) AcceptEvents(ctx context.Context, r *adminv1.AcceptEventsRequ
 
 // ForwardEvents sets the syslog destination.
 func (s *eventLog) ForwardEvents(ctx context.Context, r *adminv1.ForwardEventsRequest) (*adminv1.ForwardEventsResponse, error) {
-	return &adminv1.ForwardEventsResponse{To: r.GetTo()}, events.SetForwarding(ctx, s.target.Node, r.GetTo(), r.GetFromStart())
+	out := &adminv1.ForwardEventsResponse{To: r.GetTo()}
+	if events.Unencrypted(r.GetTo()) {
+		out.Warnings = append(out.Warnings, "events cross the network unencrypted; if the server supports TLS, use tls://HOST instead")
+	}
+	return out, events.SetForwarding(ctx, s.target.Node, r.GetTo(), r.GetCa(), r.GetFromStart())
 }
 
 // GetEventForwarding returns the syslog destination and how far behind it is.

@@ -159,6 +159,8 @@ func (s *heldRequests) afterCancel(ctx context.Context, r *requests.Request) str
 		return "the policies and labels are still changed, and the groups keep their stronger protection; see redoubt policy status"
 	case methodDefaultRetention:
 		return "change target.retention back, or the node makes the same request when it starts again"
+	case "DeleteAlertChannel":
+		return s.keepChannel(ctx, removedChannel(r))
 	case "UnpinPoint":
 		if gone == "" {
 			return s.undoUnpin(ctx, &g, r.Subject["was"], r.Subject["pin"])

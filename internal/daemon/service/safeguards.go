@@ -47,8 +47,11 @@ var safeguards = map[string]safeguard{
 	"UnlockRetention":      {guard: guardUnlock, obsolete: lockIsFirm},
 	"InitKeys":             {guard: guardNewRecoveryKey},
 	"RotateKeys":           {guard: guardNewRecoveryKey},
-	"SetArchive":           {guard: guardSetArchive},
+	"SetArchive":           {guard: guardSetArchive, execute: setSealedArchive},
+	"RemoveArchive":        {guard: guardRemoveArchive},
 	"ForwardEvents":        {guard: guardForwardEvents},
 	"ShareDisk":            {guard: guardShareDisk},
 	"PutAlertChannel":      {guard: guardPutAlertChannel},
+	"DeleteAlertChannel":   {guard: guardDeleteAlertChannel, obsolete: channelChanged, blocked: stillAnnouncing},
+	"SetAlertTiming":       {guard: guardSetAlertTiming},
 }

@@ -60,6 +60,9 @@ type guardedCall struct {
 	method  string
 	request proto.Message
 	next    func(context.Context) (connect.AnyResponse, error) // carries the call out
+
+	// storable is set by a guard that has sealed the call's secrets, or has checked that it has none.
+	storable bool
 }
 
 func (c *guardedCall) catalog() *catalog.Catalog { return c.site.Node.Catalog() }
@@ -92,9 +95,12 @@ func (c *guardedCall) submit(ctx context.Context, method string, message proto.M
 	}
 	details, secret := describe(message.ProtoReflect())
 	r.Method, r.Object, r.Details, r.By = method, objectOf(method, message), details, c.author(ctx)
-	r.Repeat = r.Repeat || secret // Secrets are not stored.
+	r.Repeat = r.Repeat || secret && !c.storable // Secrets are not stored in clear.
 	r.NeedsApproval = r.NeedsApproval || len(c.rules.Approvers) > 0
 	r.Digest = digestOf(&r)
+	if r.Sealed != nil {
+		r.Body = publicBody(message)
+	}
 	effect.Note(ctx, false) // Submit proposes nothing if the same request is pending.
 	if who := person(ctx); who != "" {
 		r.Agreed = []string{who}

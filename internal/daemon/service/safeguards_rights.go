@@ -3,16 +3,13 @@ package service
 import (
 	"context"
 	"fmt"
-	"net/url"
 	"strings"
 
 	"connectrpc.com/connect"
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
 )
 
@@ -109,30 +106,6 @@ func guardRotateAuthority(ctx context.Context, c *guardedCall) (connect.AnyRespo
 	return c.approved(ctx, r)
 }
 
-// guardForwardEvents lets the first destination through, because it silences nothing.
-func guardForwardEvents(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
-	now, err := events.GetForwarding(c.catalog())
-	if err == nil && now.To == events.Off {
-		return c.next(ctx)
-	}
-	to := c.request.(*adminv1.ForwardEventsRequest).GetTo()
-	if strings.ContainsAny(to, "@?") || strings.Count(to, "/") > 2 { // See isSecret.
-		to = "an invalid address"
-	}
-	return c.approved(ctx, requests.Request{Summary: fmt.Sprintf("change the forwarding of events from %s to %s", now.To, to)})
-}
-
-// guardPutAlertChannel lets the first channel through, because it replaces none.
-func guardPutAlertChannel(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
-	if len(c.rules.Approvers) == 0 {
-		return c.next(ctx)
-	}
-	if all, err := c.ListAlerts(ctx, &adminv1.ListAlertsRequest{}); err == nil && len(all.GetChannels()) == 0 {
-		return c.next(ctx)
-	}
-	return c.approved(ctx, requests.Request{Summary: "add or replace an alert channel", Repeat: true})
-}
-
 // guardNewRecoveryKey leaves the key itself out of the request, because the command makes a new
 // one each time that it runs. So the approval lets the author create one key.
 func guardNewRecoveryKey(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
@@ -146,17 +119,6 @@ func guardNewRecoveryKey(ctx context.Context, c *guardedCall) (connect.AnyRespon
 		c.request = &adminv1.RotateKeysRequest{Lost: q.GetLost()}
 	}
 	return c.approved(ctx, requests.Request{Summary: "create a new recovery key, with which its holder can decrypt the site's data", Repeat: true})
-}
-
-func guardSetArchive(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
-	summary := "change the settings of the archive"
-	destination := c.request.(*adminv1.SetArchiveRequest).GetUrl()
-	if archive.IsFolder(destination) {
-		summary = fmt.Sprintf("archive recovery points to the folder %q, where nothing is locked", destination)
-	} else if u, err := url.Parse(destination); err == nil && u.Host != "" {
-		summary = fmt.Sprintf("archive recovery points to %s://%s%s", u.Scheme, u.Host, u.EscapedPath()) // without a password
-	}
-	return c.approved(ctx, requests.Request{Summary: summary, Repeat: true})
 }
 
 func guardShareDisk(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {

@@ -88,7 +88,7 @@ func (s *siteSettings) CheckSetting(ctx context.Context, r *adminv1.CheckSetting
 		}
 		return &adminv1.CheckSettingResponse{}, err
 	case r.GetChannel() != nil:
-		return s.compare(ctx, r, func() (bool, error) { return alert.SecretsDiffer(s.target.Node.Catalog(), r.Channel) })
+		return s.compare(ctx, r, func() (bool, error) { return alert.SecretsDiffer(s.target.Node.Catalog(), s.target.Keys, r.Channel) })
 	case r.GetArchive() != nil:
 		return s.compare(ctx, r, func() (bool, error) { return s.target.Archiver.Check(ctx, r.Archive) })
 	case len(r.GetMappings()) > 0:

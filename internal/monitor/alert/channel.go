@@ -46,7 +46,7 @@ const (
 	maxCA         = 32 << 10
 )
 
-// A channel is one destination of messages. URL, Key and Password are secrets.
+// A channel is one destination of messages. URL, Key and Password are secrets: see seal.go.
 type channel struct {
 	Name    string `json:"name"`
 	Kind    string `json:"kind"`
@@ -55,6 +55,10 @@ type channel struct {
 	Hosts   string `json:"hosts"`
 	// Revision counts how often the channel was set up again, even without a change.
 	Revision int `json:"revision,omitempty"`
+	// AutomaticHosts is set if the site chooses Hosts: see hosts.go.
+	AutomaticHosts bool `json:"automatic_hosts,omitempty"`
+	// Successor names the channel that has replaced this one: see replace.go.
+	Successor string `json:"successor,omitempty"`
 
 	Recipients []string `json:"recipients,omitempty"`
 	SMTP       string   `json:"smtp,omitempty"`
@@ -70,6 +74,8 @@ type channel struct {
 	CA       string `json:"ca,omitempty"`
 
 	Script string `json:"script,omitempty"`
+
+	Sealed []byte `json:"sealed,omitempty"`
 }
 
 func invalid(hint, format string, v ...any) error {
@@ -275,30 +281,6 @@ func (c *channel) generateKey() string {
 	return keyPrefix + base64.StdEncoding.EncodeToString(c.Key)
 }
 
-// setHosts decides which protected hosts get a copy of the channel. A host may be broken into, so
-// by default it gets only what allows posting messages, and no password of an account.
-func (c *channel) setHosts(hosts string) error {
-	if hosts == "" {
-		hosts = allHosts
-		if c.Password != "" || c.Kind == kindCommand || c.Kind == kindHeartbeat {
-			hosts = noHosts
-		}
-	}
-	names := strings.Split(hosts, ",")
-	for i := range names {
-		names[i] = strings.TrimSpace(names[i])
-		if err := redoubt.ValidName("host", names[i]); err != nil {
-			return err
-		}
-	}
-	c.Hosts = strings.Join(names, ",")
-	return nil
-}
-
-func (c *channel) sharedWith(host string) bool {
-	return c.Hosts == allHosts || c.Hosts != noHosts && slices.Contains(strings.Split(c.Hosts, ","), host)
-}
-
 func (c *channel) tlsConfig(server string) (*tls.Config, error) {
 	config := &tls.Config{ServerName: server, MinVersion: tls.VersionTLS12}
 	if c.CA != "" {
@@ -312,11 +294,8 @@ func (c *channel) tlsConfig(server string) (*tls.Config, error) {
 
 // describe returns what viewers may know about the channel.
 func (c *channel) describe() *adminv1.AlertChannel {
-	out := &adminv1.AlertChannel{Name: c.Name, Kind: c.Kind, Format: c.Format, Destination: c.Script, Level: c.Level, Reports: c.Reports, Hosts: c.Hosts,
-		Settings: &adminv1.AlertChannelSettings{Recipients: c.Recipients, Smtp: c.SMTP, Sender: c.Sender, Tls: c.TLS, Stored: c.stored()}}
-	if u, err := url.Parse(c.URL); err == nil && c.URL != "" {
-		out.Destination = u.Scheme + "://" + u.Host
-	}
+	out := &adminv1.AlertChannel{Name: c.Name, Kind: c.Kind, Format: c.Format, Destination: cmp.Or(c.origin(), c.Script), Level: c.Level, Reports: c.Reports, Hosts: c.Hosts,
+		Settings: &adminv1.AlertChannelSettings{Recipients: c.Recipients, Smtp: c.SMTP, Sender: c.Sender, Tls: c.TLS, Stored: c.stored(), AutomaticHosts: c.AutomaticHosts}}
 	if c.Kind == kindEmail {
 		out.Settings.User = c.User
 		var addresses []string

@@ -40,14 +40,14 @@ func (c *channel) redacted() *adminv1.PutAlertChannelRequest {
 // ExportRedacted returns the site's channels as Redact does.
 func ExportRedacted(cat *catalog.Catalog) (channels []*adminv1.PutAlertChannelRequest, _ error) {
 	s, err := loadSettings(cat)
-	for _, c := range s.Channels {
+	for _, c := range slices.DeleteFunc(s.Channels, channel.isPredecessor) {
 		channels = append(channels, c.redacted())
 	}
 	return channels, err
 }
 
 // SecretsDiffer reports whether a request would change the secrets of a channel, and nothing else.
-func SecretsDiffer(cat *catalog.Catalog, r *adminv1.PutAlertChannelRequest) (bool, error) {
+func SecretsDiffer(cat *catalog.Catalog, keys Keys, r *adminv1.PutAlertChannelRequest) (bool, error) {
 	want, err := newChannel(r)
 	if err != nil {
 		return false, err
@@ -57,7 +57,10 @@ func SecretsDiffer(cat *catalog.Catalog, r *adminv1.PutAlertChannelRequest) (boo
 	if err != nil || i < 0 || !proto.Equal(want.redacted(), s.Channels[i].redacted()) {
 		return false, err
 	}
-	has := s.Channels[i]
+	has, err := s.Channels[i].open(keys)
+	if err != nil {
+		return false, err
+	}
 	if want.Key == nil {
 		want.Key = has.Key
 	}

@@ -11,6 +11,9 @@
 //
 // A message or a recipient that is refused does not hold back the others (round.go).
 //
+// The secrets of channels are sealed in the catalog (seal.go). A channel that is replaced may keep
+// getting messages for a while (replace.go).
+//
 // Two problems prevent all of this: a lost quorum, and the loss of the whole secondary site. So
 // each node and each protected host also runs a Watchdog, which has the same tracker and sender,
 // but keeps their documents and a copy of the channels in a local file. If they are all silent, an

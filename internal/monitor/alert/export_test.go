@@ -30,12 +30,12 @@ func TestExportedChannelsComeBackEqual(t *testing.T) {
 	for i := range stored {
 		store := localStore{catalog.NewLocal()}
 		for _, r := range channels {
-			if _, err := PutChannel(t.Context(), store, r); err != nil {
+			if _, err := PutChannel(t.Context(), store, r, PutOptions{}); err != nil {
 				t.Fatal(err)
 			}
 		}
 		stored[i], _ = loadSettings(store.Catalog())
-		channels, _, _, _ = Export(store.Catalog())
+		channels, _ = Export(store.Catalog(), nil)
 	}
 	if len(channels) != 4 || !reflect.DeepEqual(stored[0], stored[1]) {
 		t.Errorf("%+v came back as %+v", stored[0], stored[1])

@@ -58,7 +58,7 @@ func (o *outbox) obstacle(channels []channel) string {
 			getsTheSame := other.Level == ch.Level || other.Level == admin.HealthWarning
 			return other.carriesAlerts() && !q.down() && getsTheSame
 		})
-		if ch.carriesAlerts() && !covered {
+		if ch.carriesAlerts() && !ch.isPredecessor() && !covered {
 			return "the channel " + ch.Name + " fails and no other channel delivers its alerts"
 		}
 	}

@@ -27,7 +27,7 @@ func TestTheHeartbeatStopsWhenAlertsWould(t *testing.T) {
 			}
 		}
 		beats("without a channel", 0, s.pass)
-		_, err := PutChannel(t.Context(), s, &request{Url: web.Addr})
+		_, err := PutChannel(t.Context(), s, &request{Url: web.Addr}, PutOptions{})
 		must(t, err)
 		beats("with a channel", 2, s.pass)
 		wantSubjects(t, web)

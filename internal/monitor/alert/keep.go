@@ -2,7 +2,6 @@ package alert
 
 import (
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -25,7 +24,7 @@ func (c *channel) stored() []string {
 
 // withKept returns the request with the values that it keeps filled in. Whoever may edit a channel
 // may not read its secrets, so it refuses every edit that would send a kept secret somewhere new.
-func withKept(cat *catalog.Catalog, r *adminv1.PutAlertChannelRequest) (*adminv1.PutAlertChannelRequest, error) {
+func withKept(cat *catalog.Catalog, keys Keys, r *adminv1.PutAlertChannelRequest) (*adminv1.PutAlertChannelRequest, error) {
 	if len(r.GetKeep()) == 0 {
 		return r, nil
 	}
@@ -37,7 +36,11 @@ func withKept(cat *catalog.Catalog, r *adminv1.PutAlertChannelRequest) (*adminv1
 	if i < 0 {
 		return nil, noChannel(r.GetName())
 	}
-	old, full := &s.Channels[i], proto.CloneOf(r)
+	old, err := s.Channels[i].open(keys)
+	if err != nil {
+		return nil, err
+	}
+	full := proto.CloneOf(r)
 	full.Keep = nil
 	for _, what := range r.GetKeep() {
 		given := map[string]string{keepURL: r.GetUrl() + r.GetHeartbeatUrl(), keepPassword: r.GetPassword(), keepCA: r.GetCa()}[what]
@@ -64,6 +67,7 @@ func withKept(cat *catalog.Catalog, r *adminv1.PutAlertChannelRequest) (*adminv1
 		return nil, err
 	}
 	keepsURL, keepsPassword := slices.Contains(r.GetKeep(), keepURL), slices.Contains(r.GetKeep(), keepPassword)
+	sameChoiceOfHosts := old.AutomaticHosts && next.AutomaticHosts && old.suitsHosts()
 	for _, change := range []struct {
 		what    string
 		changes bool
@@ -73,19 +77,11 @@ func withKept(cat *catalog.Catalog, r *adminv1.PutAlertChannelRequest) (*adminv1
 		{"encryption", next.TLS != old.TLS},
 		{"CA", next.CA != old.CA},
 		{"user", keepsPassword && next.User != old.User},
-		{"list of hosts that get a copy", !old.sharedWithAll(next.Hosts)},
+		{"list of hosts that get a copy", !sameChoiceOfHosts && !old.sharedWithAll(next.Hosts)},
 	} {
 		if change.changes && (keepsURL || keepsPassword) {
 			return nil, invalid("enter the channel's secrets again", "a stored secret cannot be kept when the %s changes", change.what)
 		}
 	}
 	return full, nil
-}
-
-// sharedWithAll reports whether each host that a value of Hosts selects already gets a copy of the channel.
-func (c *channel) sharedWithAll(hosts string) bool {
-	if hosts == allHosts || hosts == noHosts {
-		return hosts == noHosts || c.Hosts == allHosts
-	}
-	return !slices.ContainsFunc(strings.Split(hosts, ","), func(host string) bool { return !c.sharedWith(host) })
 }

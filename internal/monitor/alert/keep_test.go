@@ -52,11 +52,11 @@ func TestAnEditKeepsSecretsOnlyForTheSameDestination(t *testing.T) {
 	} {
 		store := localStore{catalog.NewLocal()}
 		for _, r := range existing {
-			_, err := PutChannel(t.Context(), store, r)
+			_, err := PutChannel(t.Context(), store, r, PutOptions{})
 			must(t, err)
 		}
 		before, _ := loadSettings(store.Catalog())
-		_, err := PutChannel(t.Context(), store, c.edit)
+		_, err := PutChannel(t.Context(), store, c.edit, PutOptions{})
 		if c.refusal != "" {
 			refused := errors.Is(err, redoubt.ErrInvalid) || errors.Is(err, redoubt.ErrNotFound)
 			if !refused || !strings.Contains(err.Error(), c.refusal) || strings.Contains(err.Error(), secret) {

@@ -33,6 +33,10 @@ type queue struct {
 
 	// Proven is set once the channel has delivered a message, and until its destination changes.
 	Proven bool `json:"proven,omitempty"`
+	// Delivered remembers Proven across changes of the channel, unless a predecessor has taken its place.
+	Delivered bool `json:"delivered,omitempty"`
+	// TestError is why the last test failed, until a test or a delivery succeeds.
+	TestError string `json:"test_error,omitempty"`
 
 	Failures int    `json:"failures,omitempty"` // attempts that failed since the last delivery
 	Error    string `json:"error,omitempty"`    // of the last attempt, also if it reached only some recipients

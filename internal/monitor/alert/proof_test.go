@@ -19,7 +19,7 @@ func TestOnlyADeliveryToItsDestinationProvesAChannel(t *testing.T) {
 	second := inbox.Web(t, inbox.Options{})
 	s := newTestSite(t, &request{Url: first.Addr}, &request{HeartbeatUrl: second.Addr})
 	put := func(r *request) {
-		if _, err := PutChannel(t.Context(), s, r); err != nil {
+		if _, err := PutChannel(t.Context(), s, r, PutOptions{}); err != nil {
 			t.Error(err)
 		}
 	}

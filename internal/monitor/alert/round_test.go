@@ -121,7 +121,7 @@ func TestARefusingReceiverIsRetriedSlowly(t *testing.T) {
 			}
 			wantText(t, fmt.Sprint(View{s.Catalog()}.Health()), fmt.Sprint("status ", status))
 			code.Store(0)
-			_, err := PutChannel(t.Context(), s, &request{Url: web.Addr})
+			_, err := PutChannel(t.Context(), s, &request{Url: web.Addr}, PutOptions{})
 			must(t, err)
 			s.pass(5 * time.Second)
 			wantSubjects(t, web, want)

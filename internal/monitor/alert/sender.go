@@ -189,7 +189,7 @@ func (s *sender) record(ctx context.Context, a *attempt) error {
 		return editOutbox(c, func(o *outbox) {
 			a.applyTo(o, time.Now())
 			if a.message != nil && a.failure == nil {
-				o.prove(c, a.channel)
+				o.noteOutcome(c, a.channel, "")
 			}
 		})
 	})

@@ -2,6 +2,7 @@ package alert
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -75,8 +76,13 @@ func (s *settings) save(c *catalog.Catalog) ([]catalog.Document, error) {
 		before := o.Queues
 		o.Queues = map[string]queue{}
 		for _, ch := range s.Channels {
-			q := before[ch.Name]
+			q, known := before[ch.Name]
+			if !known && ch.isPredecessor() {
+				q = before[ch.Successor]
+			}
 			if i := old.find(ch.Name); i >= 0 && old.Channels[i].Revision != ch.Revision {
+				handedOver := slices.ContainsFunc(s.Channels, func(p channel) bool { return p.Successor == ch.Name && old.find(p.Name) < 0 })
+				q.Delivered = q.hasDelivered() && !handedOver
 				q.NotBefore, q.Proven = time.Time{}, q.Proven && ch.sameRoute(old.Channels[i])
 				if len(q.Waiting) == 0 { // No attempt is due that would clear the error.
 					q.Error, q.Failures, q.Failing = "", 0, false
@@ -94,9 +100,17 @@ func (s *settings) save(c *catalog.Catalog) ([]catalog.Document, error) {
 	return append(docs, queues...), err
 }
 
+// PutOptions are the options of PutChannel.
+type PutOptions struct {
+	Keys Keys
+	// KeepReplaced keeps a channel that has delivered under another name, if its replacement could
+	// tell anyone less. The response has that name.
+	KeepReplaced bool
+}
+
 // PutChannel adds a channel, or replaces the one with its name. Waiting messages stay queued.
-func PutChannel(ctx context.Context, store Store, r *adminv1.PutAlertChannelRequest) (out *adminv1.PutAlertChannelResponse, _ error) {
-	r, err := withKept(store.Catalog(), r)
+func PutChannel(ctx context.Context, store Store, r *adminv1.PutAlertChannelRequest, o PutOptions) (out *adminv1.PutAlertChannelResponse, _ error) {
+	r, err := withKept(store.Catalog(), o.Keys, r)
 	if err != nil {
 		return nil, err
 	}
@@ -110,35 +124,19 @@ func PutChannel(ctx context.Context, store Store, r *adminv1.PutAlertChannelRequ
 		if err != nil {
 			return nil, err
 		}
-		ch := requested
-		out = &adminv1.PutAlertChannelResponse{Channel: ch.describe()}
-		changed = true
-		if i := s.find(ch.Name); i >= 0 {
-			if ch.Key == nil && ch.Format == s.Channels[i].Format { // The key of another format was never shown.
-				ch.Key = s.Channels[i].Key
-			}
-			ch.Revision = s.Channels[i].Revision
-			changed = !ch.equal(s.Channels[i])
-			ch.Revision++
-			s.Channels, out.Replaced = slices.Delete(s.Channels, i, i+1), true
-		}
-		if err := effect.Permit(ctx, changed); err != nil {
+		out = &adminv1.PutAlertChannelResponse{}
+		if changed, err = s.put(c, requested, o, out); err != nil {
 			return nil, err
 		}
-		if len(s.Channels) >= MaxChannels {
-			return nil, invalid("remove one with redoubt alert remove", "a site can have at most %d alert channels", MaxChannels)
+		if err := cmp.Or(effect.Permit(ctx, changed), s.checkCount()); err != nil {
+			return nil, err
 		}
-		if ch.Kind == kindWebhook && ch.Key == nil {
-			out.Key = ch.generateKey()
-		}
-		if ch.Kind == kindWebhook && r.GetFormat() == "" && mayBeTeams(ch.URL) {
+		if requested.Kind == kindWebhook && r.GetFormat() == "" && mayBeTeams(requested.URL) {
 			out.Warnings = append(out.Warnings, "if this URL posts to Microsoft Teams, repeat the command with --format teams: Teams accepts other formats, but shows nothing")
 		}
-		if ch.Kind == kindHeartbeat && !slices.ContainsFunc(s.Channels, channel.carriesAlerts) {
+		if requested.isHeartbeat() && !slices.ContainsFunc(s.Channels, channel.carriesAlerts) {
 			out.Warnings = append(out.Warnings, "no heartbeat is sent until the site has a channel for alerts; add one with --email, --webhook or --command")
 		}
-		s.Channels = append(s.Channels, ch)
-		slices.SortFunc(s.Channels, func(a, b channel) int { return strings.Compare(a.Name, b.Name) })
 		return s.save(c)
 	})
 	if err != nil {
@@ -146,6 +144,57 @@ func PutChannel(ctx context.Context, store Store, r *adminv1.PutAlertChannelRequ
 	}
 	effect.Note(ctx, changed)
 	return out, nil
+}
+
+// put adds ch to s, and describes the result in out.
+func (s *settings) put(c *catalog.Catalog, ch channel, o PutOptions, out *adminv1.PutAlertChannelResponse) (changed bool, err error) {
+	s.chooseHosts(&ch)
+	var stored, old channel
+	if i := s.find(ch.Name); i >= 0 {
+		stored, out.Replaced = s.Channels[i], true
+		if old, err = stored.open(o.Keys); err != nil {
+			return false, err
+		}
+		if ch.Key == nil && ch.Format == old.Format { // The key of another format was never shown.
+			ch.Key = old.Key
+		}
+		s.Channels, ch.Revision = slices.Delete(s.Channels, i, i+1), old.Revision
+	}
+	changed = !ch.equal(old)
+	if ch.Kind == kindWebhook && ch.Key == nil {
+		out.Key = ch.generateKey()
+	}
+	if out.Replaced {
+		box, err := outboxTable.Value(c, single)
+		if err != nil {
+			return false, err
+		}
+		if q := box.Queues[ch.Name]; o.KeepReplaced && q.hasDelivered() && !ch.surelyCovers(old) {
+			out.KeptAs = s.addPredecessor(stored)
+		}
+		ch.Revision++
+	}
+	next, err := ch.seal(c, o.Keys)
+	if stored.Sealed != nil && ch.sameRoute(old) { // Sealed again, the same route would look like another one.
+		next.Sealed = stored.Sealed
+	}
+	out.Channel, s.Channels = next.describe(), append(s.Channels, next)
+	slices.SortFunc(s.Channels, func(a, b channel) int { return strings.Compare(a.Name, b.Name) })
+	s.assignHosts()
+	return changed, err
+}
+
+// checkCount refuses too many channels. Predecessors have a limit of their own, so that a site with
+// all its channels can still fix one.
+func (s *settings) checkCount() error {
+	lasting := len(slices.DeleteFunc(slices.Clone(s.Channels), channel.isPredecessor))
+	if lasting > MaxChannels {
+		return invalid("remove one with redoubt alert remove", "a site can have at most %d alert channels", MaxChannels)
+	}
+	if len(s.Channels)-lasting > MaxChannels {
+		return invalid("wait until one is removed; see redoubt request list", "%d replaced channels already wait for their removal", MaxChannels)
+	}
+	return nil
 }
 
 // equal compares two channels as they are stored.
@@ -171,6 +220,7 @@ func DeleteChannel(ctx context.Context, store Store, name string) (discarded int
 			return nil, err
 		}
 		discarded, s.Channels = len(o.Queues[name].Waiting), slices.Delete(s.Channels, i, i+1)
+		s.assignHosts()
 		return s.save(c)
 	})
 	return discarded, err

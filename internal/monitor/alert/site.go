@@ -48,6 +48,7 @@ func RunSite(ctx context.Context, o Options, node Cluster) {
 
 	var (
 		seenEvent, seenSettings uint64
+		tidied                  uint64 // the revision of the documents
 		next                    time.Time
 		warnings                complaint.Causes
 		heartbeat               heartbeatSchedule
@@ -58,6 +59,13 @@ func RunSite(ctx context.Context, o Options, node Cluster) {
 		if version == 0 || !node.IsLeader() {
 			next = time.Time{}
 			continue
+		}
+		if revision := c.DocumentRevision(); revision != tidied {
+			if err := keepTidy(ctx, node, o.Transport.Keys); err == nil {
+				tidied = revision
+			} else if ctx.Err() == nil {
+				warnings.Warn(o.Logger, time.Now(), "tidy", "cannot update the stored alert channels; will retry", "err", err)
+			}
 		}
 		beat := heartbeat.due(c, o.HealthRounds)
 		unchanged := version == seenSettings && events.Head(c).Seq == seenEvent
@@ -75,6 +83,14 @@ func RunSite(ctx context.Context, o Options, node Cluster) {
 			warnings.Warn(o.Logger, time.Now(), "follow", "cannot turn events into alerts; will retry", "err", err)
 		}
 	}
+}
+
+// keepTidy commits the result of tidy. It asks the local catalog first, because Amend is a round trip to the other nodes.
+func keepTidy(ctx context.Context, store Store, keys Keys) error {
+	if docs, err := tidy(store.Catalog(), keys); len(docs) == 0 {
+		return err
+	}
+	return amend(ctx, store, func(c *catalog.Catalog) ([]catalog.Document, error) { return tidy(c, keys) })
 }
 
 // follow reads new events and queues the messages that are due. It returns how long there is

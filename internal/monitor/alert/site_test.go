@@ -46,7 +46,7 @@ func newTestSite(t *testing.T, channels ...*request) *testSite {
 	_, err := SetTiming(t.Context(), s, &adminv1.SetAlertTimingRequest{Repeat: durationpb.New(repeat)})
 	must(t, err)
 	for _, r := range channels {
-		_, err := PutChannel(t.Context(), s, r)
+		_, err := PutChannel(t.Context(), s, r, PutOptions{})
 		must(t, err)
 	}
 	return s
@@ -256,7 +256,7 @@ func TestOverflowIsNeverSilent(t *testing.T) {
 				want = append(want, fmt.Sprint("number ", i))
 			}
 		}
-		_, err := PutChannel(t.Context(), s, &request{Url: other.Addr})
+		_, err := PutChannel(t.Context(), s, &request{Url: other.Addr}, PutOptions{})
 		must(t, err)
 		stop := s.lead()
 		s.pass(time.Minute)
@@ -330,7 +330,7 @@ func TestARefusedRecipientKeepsMailFromNobodyElse(t *testing.T) {
 		s.lead()
 		s.pass(time.Minute)
 		wantText(t, fmt.Sprint(only(t, mail).To, View{s.Catalog()}.Health()), "[ops@example.org]", "550")
-		_, err := PutChannel(t.Context(), s, mailTo(mail, "ops@example.org"))
+		_, err := PutChannel(t.Context(), s, mailTo(mail, "ops@example.org"), PutOptions{})
 		must(t, err)
 		if left := (View{s.Catalog()}).Health(); len(left) > 0 {
 			t.Errorf("after the channel was fixed: %v", left)

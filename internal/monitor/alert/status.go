@@ -41,16 +41,26 @@ func FailingChannels(c *catalog.Catalog) map[string][]*adminv1.HealthReason {
 	reasons := map[string][]*adminv1.HealthReason{}
 	o, _ := outboxTable.Value(c, single) // A document that cannot be decoded has its own reason.
 	for name, q := range o.Queues {
-		if !q.failing() {
+		cause := q.testFailure()
+		if q.failing() {
+			cause = q.Error
+		}
+		if cause == "" || wasReplaced(c, name) {
 			continue
 		}
-		cause := q.Error
 		if q.Dropped > 0 {
 			cause += fmt.Sprintf("; its queue is full, and %d messages were dropped", q.Dropped)
 		}
 		reasons[channelObject(name)] = healthpb.Messages(health.AlertFailing.New(name, cause))
 	}
 	return reasons
+}
+
+// wasReplaced reports whether a channel is a predecessor. Its failure is often why it was replaced.
+func wasReplaced(c *catalog.Catalog, name string) bool {
+	s, _ := loadSettings(c) // Unreadable settings have no channels.
+	i := s.find(name)
+	return i >= 0 && s.Channels[i].isPredecessor()
 }
 
 // Health returns a reason for each channel that fails.
@@ -104,7 +114,7 @@ func (in *incident) describe() *adminv1.AlertIncident {
 
 // describeQueue returns the deliveries of q, and adds its state to ch.
 func describeQueue(ch *adminv1.AlertChannel, q queue) (out []*adminv1.AlertDelivery) {
-	ch.Waiting, ch.Error = ch.Waiting+uint32(len(q.Waiting)), cmp.Or(ch.Error, q.Error)
+	ch.Waiting, ch.Error = ch.Waiting+uint32(len(q.Waiting)), cmp.Or(ch.Error, q.Error, q.testFailure())
 	for i, d := range slices.Concat(q.Recent, q.Waiting) {
 		x := &adminv1.AlertDelivery{Id: d.ID, Channel: ch.Name, Subject: d.Subject, State: "waiting", Attempts: uint32(d.Attempts), Error: d.Error, Queued: timestamppb.New(d.Queued)}
 		switch {
@@ -123,8 +133,8 @@ func describeQueue(ch *adminv1.AlertChannel, q queue) (out []*adminv1.AlertDeliv
 	return out
 }
 
-// Test sends a test message to the named channel, or to all if name is empty. It bypasses the
-// queues, so it also works without a quorum.
+// Test sends a test message to the named channel, or if name is empty to all that were not replaced.
+// It bypasses the queues, so it also works without a quorum.
 func (v View) Test(ctx context.Context, t *Transport, name string) (*adminv1.TestAlertsResponse, error) {
 	s, err := v.settings()
 	if err != nil {
@@ -144,7 +154,7 @@ func (s *settings) test(ctx context.Context, t *Transport, name string) (*adminv
 	out := &adminv1.TestAlertsResponse{Sender: t.Sender}
 	var running sync.WaitGroup
 	for _, ch := range s.Channels {
-		if name != "" && ch.Name != name {
+		if wanted := ch.Name == name || name == "" && !ch.isPredecessor(); !wanted {
 			continue
 		}
 		result := &adminv1.AlertTest{Channel: ch.Name}

@@ -9,10 +9,12 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/hook"
 )
@@ -29,8 +31,10 @@ type Transport struct {
 	Sender  string        // the name of this daemon
 	Scripts hook.Dir
 	Dial    func(ctx context.Context, hostPort string) (net.Conn, error)
+	Keys    Keys // nil unless the daemon is a node
 
-	timeout time.Duration // replaces attemptTimeout in tests
+	spare   atomic.Pointer[catalog.Catalog] // the documents of the node's watchdog
+	timeout time.Duration                   // replaces attemptTimeout in tests
 }
 
 // A scope is what a failure applies to, and so decides what can still be sent.
@@ -58,7 +62,12 @@ type failure struct {
 func (f *failure) Error() string { return f.cause }
 
 // send makes one attempt to deliver a rendered message. It returns nil on success.
-func (t *Transport) send(ctx context.Context, ch *channel, m *message) *failure {
+func (t *Transport) send(ctx context.Context, stored *channel, m *message) *failure {
+	opened, err := t.open(*stored)
+	if err != nil {
+		return explain(err)
+	}
+	ch := &opened
 	timeout := attemptTimeout
 	if t.timeout > 0 {
 		timeout = t.timeout
@@ -67,7 +76,6 @@ func (t *Transport) send(ctx context.Context, ch *channel, m *message) *failure 
 	defer cancel()
 	signed := *m
 	signed.Text += fmt.Sprintf("\n\nSent by %s for the Redoubt site %s.\n", t.Sender, t.Site())
-	var err error
 	switch ch.Kind {
 	case kindEmail:
 		err = t.sendMail(ctx, ch, &signed)

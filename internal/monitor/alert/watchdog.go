@@ -49,6 +49,7 @@ type Options struct {
 	Record    func(events.Event)
 	FS        vfs.FS
 	Dir       string // the daemon's data_dir
+	KeyDir    string // the daemon's identity directory, which gets the key of the watchdogs' files
 	// HealthRounds counts this node's successful evaluations of the site's health. Only heartbeats need it.
 	HealthRounds func() uint64
 	// Status describes this daemon without asking another.
@@ -90,7 +91,7 @@ type settingsAnswer struct {
 
 func newWatchdog(o Options, role string) *Watchdog {
 	path := filepath.Join(o.Dir, "alerts-"+role)
-	store, err := openFileStore(o.FS, path, o.Logger)
+	store, err := openFileStore(o.FS, path, filepath.Join(o.KeyDir, "alerts-"+role+".key"), o.Logger)
 	if err != nil {
 		o.Logger.Error("cannot read the saved alert channels; this daemon cannot alert by itself until it has fetched them from the site", "file", path, "err", err)
 	}
@@ -101,9 +102,10 @@ func newWatchdog(o Options, role string) *Watchdog {
 // own copy of the channels, because a node that restarts without a quorum has an outdated catalog.
 func WatchQuorum(o Options, node *cluster.Node) *Watchdog {
 	w := newWatchdog(o, "node")
+	o.Transport.spare.Store(w.Catalog())
 	w.probe = func(ctx context.Context, q settingsQuestion) probeResult {
 		if _, ok := node.Leader(); ok {
-			return probeResult{answer: currentSettings(ctx, node, q, func(*channel) bool { return true }), problem: &problem{}}
+			return probeResult{answer: currentSettings(ctx, node, o.Transport.Keys, q, func(*channel) bool { return true }), problem: &problem{}}
 		}
 		quorum := node.Quorum()
 		if !quorum.Lost {
@@ -147,17 +149,17 @@ func critical(code, text, hint string) *problem {
 }
 
 // ServeHosts gives each protected host the channels that are shared with it.
-func ServeHosts(hosts *rpc.Server, node *cluster.Node) {
+func ServeHosts(hosts *rpc.Server, node *cluster.Node, keys Keys) {
 	rpc.HandleJSON(hosts, methodSettings, func(ctx context.Context, peer pki.Identity, q settingsQuestion) (settingsAnswer, error) {
 		if peer.Role != pki.RoleSource && peer.Role != pki.RoleTarget {
 			return settingsAnswer{}, &redoubt.Error{Op: "send alert channels to", Object: peer.String(), Err: redoubt.ErrDenied, Hint: "only protected hosts may make this call"}
 		}
-		return currentSettings(ctx, node, q, func(ch *channel) bool { return ch.sharedWith(peer.Name) }), nil
+		return currentSettings(ctx, node, keys, q, func(ch *channel) bool { return ch.sharedWith(peer.Name) }), nil
 	})
 }
 
-// currentSettings returns the settings, with the wanted channels, if they differ from those of q.
-func currentSettings(ctx context.Context, node *cluster.Node, q settingsQuestion, wanted func(*channel) bool) settingsAnswer {
+// currentSettings returns the settings, with the wanted channels and their secrets, if they differ from those of q.
+func currentSettings(ctx context.Context, node *cluster.Node, keys Keys, q settingsQuestion, wanted func(*channel) bool) settingsAnswer {
 	c := node.Catalog()
 	edition := func() string { return fmt.Sprint(c.Cluster(), "/", c.Document(settingsTable.Kind, single).Version) }
 	if _, ok := node.Leader(); !ok || edition() == q.Have {
@@ -174,6 +176,9 @@ func currentSettings(ctx context.Context, node *cluster.Node, q settingsQuestion
 		return settingsAnswer{}
 	}
 	s.Channels, a.Settings = slices.DeleteFunc(s.Channels, func(ch channel) bool { return !wanted(&ch) }), s
+	if s.open(keys) != nil { // Health reports a node without keys, and the daemon keeps the channels that it has.
+		return settingsAnswer{}
+	}
 	return a
 }
 

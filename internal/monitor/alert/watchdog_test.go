@@ -80,7 +80,7 @@ func FuzzFile(f *testing.F) {
 		if fileFormat.Write(fsys, "/alerts", json.RawMessage(line)) != nil {
 			return
 		}
-		s, err := openFileStore(fsys, "/alerts", log)
+		s, err := openFileStore(fsys, "/alerts", "/key", log)
 		if err != nil {
 			return
 		}
@@ -93,7 +93,7 @@ func FuzzFile(f *testing.F) {
 			must(t, err)
 			return tr.finish()
 		})
-		_, err = openFileStore(fsys, "/alerts", log)
+		_, err = openFileStore(fsys, "/alerts", "/key", log)
 		must(t, err)
 	})
 }

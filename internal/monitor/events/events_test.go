@@ -339,7 +339,7 @@ func TestSyslogResumes(t *testing.T) {
 		}
 	}()
 	s := newSite().fill(t, 3, 3, siteBound, "two\nlines")
-	must(t, SetForwarding(t.Context(), s, "tcp://"+l.Addr().String(), true))
+	must(t, SetForwarding(t.Context(), s, "tcp://"+l.Addr().String(), "", true))
 	for _, want := range []uint64{0, 3} {
 		f, _ := GetForwarding(s.Catalog())
 		err := forwardNext(t.Context(), s, f)

@@ -3,6 +3,8 @@ package events
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"io"
 	"net"
@@ -27,6 +29,7 @@ const (
 	localSyslog = "/dev/log"
 	sendTimeout = 10 * time.Second
 	leaderPoll  = 2 * time.Second
+	maxCA       = 32 << 10
 	logAudit    = 13 // the syslog facility
 	// maxSyslogMessage is below the 8,096 bytes at which rsyslog splits or cuts a message by default.
 	maxSyslogMessage = 8000
@@ -35,7 +38,8 @@ const (
 // Forwarding is the site's syslog destination and its progress.
 type Forwarding struct {
 	To    string `json:"to"`
-	Sent  uint64 `json:"sent"` // the last event that was sent
+	CA    string `json:"ca,omitempty"` // PEM certificates to trust instead of the system's
+	Sent  uint64 `json:"sent"`         // the last event that was sent
 	Error string `json:"error,omitempty"`
 }
 
@@ -48,24 +52,22 @@ func GetForwarding(c *catalog.Catalog) (Forwarding, error) {
 	return f, err
 }
 
-// CheckDestination fails unless to is a syslog address or Off.
-func CheckDestination(to string) error {
-	if _, _, err := parseDestination(to); to != Off {
-		return err
-	}
-	return nil
-}
-
 // SetForwarding changes the destination. Events that the previous one has not received go to the new one.
-func SetForwarding(ctx context.Context, c Cluster, to string, fromStart bool) error {
-	if err := CheckDestination(to); err != nil {
+// If ca is empty and the destination stays, so does its CA.
+func SetForwarding(ctx context.Context, c Cluster, to, ca string, fromStart bool) error {
+	if err := CheckDestination(to, ca); err != nil {
 		return err
 	}
 	return c.Amend(ctx, func(cat *catalog.Catalog) (_ []catalog.Document, err error) {
 		d := cat.Document(forwardingTable.Kind, Site)
-		next := Forwarding{To: to, Sent: Head(cat).Seq}
-		switch old, _ := forwardingTable.Decode(d); { // A damaged setting is replaced.
-		case to == Off && len(d.Body) == 0, old != nil && old.To == to && !fromStart:
+		next := Forwarding{To: to, CA: ca, Sent: Head(cat).Seq}
+		old, _ := forwardingTable.Decode(d) // A damaged setting is replaced.
+		stays := old != nil && old.To == to
+		if stays {
+			next.CA = cmp.Or(ca, old.CA)
+		}
+		switch {
+		case to == Off && len(d.Body) == 0, stays && next.CA == old.CA && !fromStart:
 			return nil, nil
 		case fromStart:
 			next.Sent = 0
@@ -79,18 +81,44 @@ func SetForwarding(ctx context.Context, c Cluster, to string, fromStart bool) er
 	})
 }
 
+// CheckDestination returns an error unless events can be forwarded with these values.
+func CheckDestination(to, ca string) error {
+	network, _, err := parseDestination(to)
+	if err != nil && to != Off {
+		return err
+	}
+	if ca == "" {
+		return nil
+	}
+	if network != "tls" || len(ca) > maxCA || !x509.NewCertPool().AppendCertsFromPEM([]byte(ca)) {
+		return &redoubt.Error{Op: "forward events", Err: fmt.Errorf("cannot use the CA file: %w", redoubt.ErrInvalid),
+			Hint: "it must have up to 32 KiB of certificates in PEM format, and the destination must use tls://"}
+	}
+	return nil
+}
+
+// Unencrypted reports whether a destination sends events over the network in clear.
+func Unencrypted(to string) bool {
+	network, addr, _ := parseDestination(to) // Off and invalid ones send nothing.
+	host, _, _ := net.SplitHostPort(addr)
+	local := host == "localhost" || net.ParseIP(host).IsLoopback()
+	return (network == "tcp" || network == "udp") && !local
+}
+
+var defaultPorts = map[string]string{"udp": "514", "tcp": "514", "tls": "6514"}
+
 func parseDestination(to string) (network, addr string, _ error) {
 	if to == "local" {
 		return "unixgram", localSyslog, nil
 	}
-	if u, err := url.Parse(to); err == nil && (u.Scheme == "udp" || u.Scheme == "tcp") && u.Hostname() != "" && to == u.Scheme+"://"+u.Host {
-		port := cmp.Or(u.Port(), "514")
+	if u, err := url.Parse(to); err == nil && defaultPorts[u.Scheme] != "" && u.Hostname() != "" && to == u.Scheme+"://"+u.Host {
+		port := cmp.Or(u.Port(), defaultPorts[u.Scheme])
 		if n, err := strconv.ParseUint(port, 10, 16); err == nil && n > 0 {
 			return u.Scheme, net.JoinHostPort(u.Hostname(), port), nil
 		}
 	}
 	return "", "", &redoubt.Error{Op: "forward events", Err: fmt.Errorf("the destination is not a syslog address: %w", redoubt.ErrInvalid),
-		Hint: "use local, udp://HOST[:PORT], tcp://HOST[:PORT] or off"}
+		Hint: "use tls://HOST[:PORT], tcp://HOST[:PORT], udp://HOST[:PORT], local or off"}
 }
 
 // Forward sends new events to syslog whenever this node leads, until ctx is done. Progress is
@@ -117,8 +145,8 @@ func Forward(ctx context.Context, c Cluster, leads func() bool) {
 
 func forwardNext(ctx context.Context, c Cluster, f Forwarding) error {
 	r := Read(c.Catalog(), Query{After: f.Sent, Limit: MaxBatch})
-	next := Forwarding{To: f.To, Sent: r.Cursor}
-	failure := send(ctx, f.To, r.Events)
+	next := Forwarding{To: f.To, CA: f.CA, Sent: r.Cursor}
+	failure := send(ctx, f, r.Events)
 	if failure != nil {
 		if next.Sent, next.Error = f.Sent, failure.Error(); f.Error != "" {
 			return failure
@@ -136,40 +164,52 @@ func forwardNext(ctx context.Context, c Cluster, f Forwarding) error {
 
 // send uses one connection for a batch. Syslog has no acknowledgement, but a TCP server closes its
 // side only after it has read everything.
-func send(ctx context.Context, to string, list []Event) error {
-	network, addr, err := parseDestination(to)
+func send(ctx context.Context, f Forwarding, list []Event) error {
+	network, addr, err := parseDestination(f.To)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
-	conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+	conn, err := dial(ctx, network, addr, f.CA)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Now()) })()
+	isStream := network == "tcp" || network == "tls"
 	for i := range list {
 		message, err := syslogMessage(&list[i], network == "unixgram")
 		if err != nil {
 			return err
 		}
-		if network == "tcp" {
-			message = strconv.Itoa(len(message)) + " " + message // RFC 6587 octet counting
+		if isStream {
+			message = strconv.Itoa(len(message)) + " " + message // octet counting, as in RFC 5425 and RFC 6587
 		}
 		if _, err := io.WriteString(conn, message); err != nil {
 			return err
 		}
 	}
-	tcp, ok := conn.(*net.TCPConn)
-	if !ok {
+	if !isStream {
 		return nil
 	}
-	if err := tcp.CloseWrite(); err != nil {
+	if err := conn.(interface{ CloseWrite() error }).CloseWrite(); err != nil {
 		return err
 	}
-	_, err = io.Copy(io.Discard, tcp)
+	_, err = io.Copy(io.Discard, conn)
 	return err
+}
+
+func dial(ctx context.Context, network, addr, ca string) (net.Conn, error) {
+	if network != "tls" {
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}
+	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	if ca != "" {
+		config.RootCAs = x509.NewCertPool()
+		config.RootCAs.AppendCertsFromPEM([]byte(ca))
+	}
+	return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", addr)
 }
 
 // syslogMessage formats an event as RFC 5424 says, with its JSON as the text. The local socket

@@ -26,7 +26,7 @@ func TestTheWeeklyReportReachesAMailServer(t *testing.T) {
 	server := inbox.Mail(t, inbox.Options{})
 	synctest.Test(t, func(t *testing.T) { // the clock starts on Saturday, 2000-01-01
 		s := newSite(t)
-		if _, err := alert.PutChannel(t.Context(), s, &adminv1.PutAlertChannelRequest{Recipients: []string{"ops@example.org"}, Smtp: server.Addr}); err != nil {
+		if _, err := alert.PutChannel(t.Context(), s, &adminv1.PutAlertChannelRequest{Recipients: []string{"ops@example.org"}, Smtp: server.Addr}, alert.PutOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		t1 := s.reporter("t1")

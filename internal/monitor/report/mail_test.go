@@ -15,7 +15,7 @@ func TestEachWeekIsMailedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the clock starts on Saturday, 2000-01-01
 		s := newSite(t)
 		channel := &adminv1.PutAlertChannelRequest{Recipients: []string{"ops@example.org"}, Smtp: "mail.example.org", Sender: "redoubt@example.org"}
-		if _, err := alert.PutChannel(t.Context(), s, channel); err != nil {
+		if _, err := alert.PutChannel(t.Context(), s, channel, alert.PutOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		t1, t2 := s.reporter("t1"), s.reporter("t2")

@@ -40,6 +40,9 @@ type Request struct {
 	Digest string `json:"digest"`         // equal for equal calls about the same things
 	Key    string `json:"key,omitempty"`  // a later call with this key replaces the request
 
+	// Sealed is the call's message with its secrets, encrypted, if Body leaves those out. It is absent after the end.
+	Sealed []byte `json:"sealed,omitempty"`
+
 	// What the call was about when it was made. A name may belong to something else by the time it runs.
 	Groups  map[string]string `json:"groups,omitempty"` // UUIDs by name
 	Subject map[string]string `json:"subject,omitempty"`

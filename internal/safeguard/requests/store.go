@@ -167,6 +167,7 @@ func (ch *change) end(op, id string, from, to State, person, result string) (*Re
 		return nil, err
 	}
 	r.State, r.Ended, r.Result, r.Body = to, time.Now(), redoubt.Clip(result, maxResult), nil
+	r.Sealed = nil
 	save()
 	ch.record(r, person, outcomes[to], strings.TrimSuffix(r.Summary+": "+r.Result, ": ")).Old = string(from)
 	return r, nil

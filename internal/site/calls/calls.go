@@ -127,7 +127,7 @@ const (
 type Safeguard int
 
 const (
-	// Delayed calls can delete data. They wait for the site's delay, and for approval if it has approvers.
+	// Delayed calls can delete data or weaken protection. They wait for the site's delay, and for approval if it has approvers.
 	Delayed Safeguard = iota + 1
 	// NeedsApproval calls wait only for approval.
 	NeedsApproval

@@ -176,9 +176,9 @@ function Fields({ old: listed }: { old?: AlertChannel }) {
           <Field
             label="Hosts that get a copy"
             name="hosts"
-            defaultValue={old?.hosts}
+            defaultValue={old?.settings?.automaticHosts ? "" : old?.hosts}
             placeholder="Automatic"
-            help="Write all, none or a list. These hosts get the channel's secrets, to alert when the site is unreachable. Automatic means all, unless the channel has a password or is a script."
+            help="Write all, none or a list. These hosts get the channel's secrets, to alert when the site is unreachable. Automatic gives all hosts one channel, which has no password and is no script."
           />
         </>
       )}

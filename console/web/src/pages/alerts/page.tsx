@@ -1,6 +1,7 @@
 // Open incidents, the channels that are told of them, and what became of the messages.
 import { useState } from "preact/hooks";
 import { api } from "../../api";
+import { prepare } from "../../call";
 import { plural, sentence } from "../../format";
 import type { AlertChannel, ListAlertsResponse } from "../../gen/admin/v1/alert_pb";
 import { changed, every } from "../../live";
@@ -13,6 +14,7 @@ import { Answer, Hint, Notice } from "../../ui/notice";
 import { Warnings } from "../../ui/point";
 import { State } from "../../ui/state";
 import { Ago } from "../../ui/time";
+import { Waiting } from "../../ui/waiting";
 import { type Outcome, OutcomeNotice } from "../tasks";
 import { AddChannel, EditChannel, TestChannel } from "./channel";
 
@@ -76,6 +78,7 @@ function Channels({ channels }: { channels?: AlertChannel[] }) {
         </Notice>
       )}
       <Warnings of={saved?.warnings ?? []} />
+      <Waiting methods={["DeleteAlertChannel", "SetAlertTiming"]} after={saved} />
       <OutcomeNotice of={tested} />
       <Table
         rows={channels ?? []}
@@ -107,7 +110,7 @@ function Channels({ channels }: { channels?: AlertChannel[] }) {
           <>
             <TestChannel name={channel.name} onDone={setTested} />
             <EditChannel channel={channel} onSaved={setSaved} />
-            <Remove channel={channel} />
+            <Remove channel={channel} onDone={() => setSaved({ key: "", warnings: [] })} />
           </>
         )}
       />
@@ -115,17 +118,17 @@ function Channels({ channels }: { channels?: AlertChannel[] }) {
   );
 }
 
-function Remove({ channel: { name, waiting } }: { channel: AlertChannel }) {
+function Remove({ channel: { name, waiting }, onDone }: { channel: AlertChannel; onDone: () => void }) {
   return (
     <Action
       label="Remove"
       title={`Remove ${name}`}
       name={name}
-      run={() => api.deleteAlertChannel({ name })}
+      call={() => prepare("deleteAlertChannel", { name }, onDone)}
       command={() => ["alert", "remove", ...operands(name)]}
     >
       <p>
-        This channel gets no more alerts.
+        Once it is removed, this channel gets no more alerts.
         {waiting > 0 && ` This discards ${plural(waiting, "waiting message")}.`}
       </p>
     </Action>

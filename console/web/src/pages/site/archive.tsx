@@ -11,6 +11,7 @@ import { Card, Facts, Table } from "../../ui/layout";
 import { Answer, Badge, type Tone } from "../../ui/notice";
 import { Warnings } from "../../ui/point";
 import { Ago, Time } from "../../ui/time";
+import { Waiting } from "../../ui/waiting";
 import { RemoveArchive, SetUpArchive } from "./archiveform";
 
 function condition(group: GroupArchive): [Tone, label: string, detail?: string] {
@@ -39,6 +40,7 @@ export function Archive() {
   return (
     <Card title="Archive" actions={actions}>
       <Warnings of={saved?.warnings ?? []} />
+      <Waiting methods={["RemoveArchive", "SetArchive"]} after={saved} />
       <Answer of={answer}>
         {({ archive, groups }) => (
           <>

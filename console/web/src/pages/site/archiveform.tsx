@@ -1,6 +1,7 @@
 // The dialogs that set up, change and remove the archive. The site never returns its credentials.
 import { useState } from "preact/hooks";
 import { api } from "../../api";
+import { prepare } from "../../call";
 import { seconds } from "../../format";
 import type { Archive, SetArchiveResponse } from "../../gen/admin/v1/archive_pb";
 import { flags } from "../../quote";
@@ -162,7 +163,7 @@ export function RemoveArchive({ onRemoved }: { onRemoved: () => void }) {
     <Action
       label="Remove archive"
       name="archive"
-      run={() => api.removeArchive({}).then(onRemoved)}
+      call={() => prepare("removeArchive", {}, onRemoved)}
       command={() => ["archive", "remove"]}
     >
       <p>
