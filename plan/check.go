@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -24,6 +25,15 @@ type checker struct {
 func (k *checker) optionalName(key, what, s string) {
 	if s != "" {
 		k.CheckName(key, what, s)
+	}
+}
+
+// person accepts the names under which people sign in, such as e-mail addresses.
+func (k *checker) person(key, name string) {
+	unusable := func(r rune) bool { return !unicode.IsPrint(r) || r == '/' }
+	plainText := name == strings.TrimSpace(name) && !strings.ContainsFunc(name, unusable)
+	if name == "" || len(name) > maxPerson || !plainText {
+		k.Add(key, fmt.Sprintf("%.40q is not a valid name", name), "write the name or e-mail address with which the operator signs in, without a role")
 	}
 }
 
@@ -146,7 +156,11 @@ func (k *checker) script(key string, a *Action) {
 		k.Add(key+".args", fmt.Sprintf("the script has %d arguments", len(a.Args)), fmt.Sprintf("use at most %d arguments", maxArgs))
 	}
 	for i, arg := range a.Args {
-		k.text(fmt.Sprintf("%s.args[%d]", key, i), arg)
+		at := fmt.Sprintf("%s.args[%d]", key, i)
+		k.text(at, arg)
+		if arg == Hidden {
+			k.Add(at, "is hidden, because the text comes from a viewer or from the event log", "write the real argument, or get the plan again as an operator")
+		}
 	}
 	if len(a.Operators) > 0 {
 		k.Add(key+".operators", "applies only to confirmations (actions with a \"confirm\" key)", "")
@@ -161,7 +175,7 @@ func (k *checker) confirm(key string, a *Action, cleanup bool) {
 		}
 	}
 	for i, o := range a.Operators {
-		k.CheckName(fmt.Sprintf("%s.operators[%d]", key, i), "operator", o)
+		k.person(fmt.Sprintf("%s.operators[%d]", key, i), o)
 	}
 	if cleanup {
 		k.Add(key+".confirm", "a cleanup action may not ask an operator for confirmation", "use only script actions in the \"cleanup\" list")

@@ -123,7 +123,10 @@ func TestPlannedStopsAndResumes(t *testing.T) {
 	r, err := d.driver.Start(t.Context(), "shop", catalog.RunPlanned, catalog.RunFailover, "latest", "ann")
 	noErr(t, err)
 	now := b.ends(r.Number, catalog.RunStopped)
-	if st := now.Step("db/group/stock"); st.State != catalog.TaskFailed || st.Hint != "mend it" || now.Step("db/group/orders").State != catalog.TaskDone || now.Step("db/post/start").State != catalog.TaskPending {
+	if hint, warnings := SplitHint(now.Step("db/group/stock").Hint); hint != "mend it" || len(warnings) != 1 { // The site has no node t2.
+		t.Errorf("the hint is %q, with the warnings %q", hint, warnings)
+	}
+	if st := now.Step("db/group/stock"); st.State != catalog.TaskFailed || st.Node != "n1" || now.Step("db/group/orders").State != catalog.TaskDone || now.Step("db/post/start").State != catalog.TaskPending {
 		t.Fatalf("%+v", now)
 	}
 	b.world.mu.Lock()

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -62,6 +63,7 @@ const (
 	formatVersion = 1
 	maxStages     = 32
 	maxArgs       = 32
+	maxPerson     = 100  // bytes of an operator's name
 	maxText       = 4096 // bytes of a description, a question or an argument
 
 	// scriptTimeout is the time limit of a script that names none.
@@ -94,6 +96,28 @@ func (a *Action) runs(k catalog.RunKind, d catalog.RunDirection) bool {
 		}
 	}
 	return false
+}
+
+// Actions returns the actions of all stages.
+func (p *Plan) Actions() (out []*Action) {
+	for i := range p.Stages {
+		for _, l := range p.Stages[i].lists() {
+			for j := range l.actions {
+				out = append(out, &l.actions[j])
+			}
+		}
+	}
+	return out
+}
+
+// NamesNode reports whether any key of the plan names the node.
+func (p *Plan) NamesNode(name string) bool {
+	for i := range p.Stages {
+		if slices.ContainsFunc(p.Stages[i].Groups, func(g Group) bool { return g.Node == name }) {
+			return true
+		}
+	}
+	return p.Node == name || slices.ContainsFunc(p.Actions(), func(a *Action) bool { return a.Node == name })
 }
 
 // GroupNames returns the groups in the order of the stages.

@@ -34,6 +34,12 @@ type Placer interface {
 	Place(steps []Step) map[redoubt.GroupID]redoubt.NodeID
 }
 
+// ScriptFinder is a Site that can look for scripts. With any other Site, those of a removed node fail.
+type ScriptFinder interface {
+	// NodesWith returns the running nodes that have all the scripts, ordered by name.
+	NodesWith(ctx context.Context, scripts []string) []redoubt.NodeID
+}
+
 // Addresser is a Site that knows the IP addresses of machines. With any other Site, scripts get none.
 type Addresser interface {
 	// Addresses returns those of the machine that a Move has moved. After a failback, they are those of its last failover.

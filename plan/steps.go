@@ -13,6 +13,7 @@ type Step struct {
 	Type   catalog.TaskType
 	Stage  string
 	Node   string  // as the plan says; may be empty for a group
+	Gone   string  // the plan's node, if Relocate has changed Node
 	Group  *Group  // of TaskGroup and TaskClose
 	Action *Action // of the others
 }

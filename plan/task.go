@@ -99,9 +99,10 @@ func (w *work) move(ctx context.Context, s Step, st *catalog.RunStep) (catalog.C
 }
 
 // place says which node opens the group: the one that began to, the plan's, the
-// Placer's, or the owner of its stream. One that is dead is replaced if the plan names none.
+// Placer's, or the owner of its stream. One that is dead is replaced if the plan names none that exists.
 func (w *work) place(s Step, g *catalog.Group, st *catalog.RunStep) string {
-	if st.Node != "" && (s.Node != "" || w.d.o.Cluster.Alive(st.Node)) {
+	named := s.Node != "" && s.Gone == ""
+	if st.Node != "" && (named || w.d.o.Cluster.Alive(st.Node)) {
 		return string(st.Node)
 	}
 	switch placed := w.placed(g.ID); {
@@ -126,9 +127,7 @@ func (w *work) placed(id redoubt.GroupID) redoubt.NodeID {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if node := w.nodes[id]; node == "" || !w.d.o.Cluster.Alive(node) {
-		if p, err := Stored(r.Text); err == nil {
-			w.nodes = placer.Place(p.Steps(r.Kind, r.Direction))
-		}
+		w.nodes = placer.Place(w.all)
 	}
 	return w.nodes[id]
 }
@@ -182,6 +181,9 @@ func (w *work) script(ctx context.Context, s Step, r *catalog.Run, st *catalog.R
 	if err := w.begin(ctx, s, 0); err != nil {
 		return nil, err
 	}
+	if s.Node == "" {
+		return w.result(s, nil, Output{}, noSubstitute(w.id, s)), nil
+	}
 	addresses, err := w.addresses(ctx, r, s.Undoing())
 	if err != nil {
 		return w.result(s, nil, Output{}, err), nil
@@ -197,6 +199,10 @@ func (w *work) script(ctx context.Context, s Step, r *catalog.Run, st *catalog.R
 	w.log.Info("running a plan script", "step", s.Key, "node", s.Node, "script", s.Action.Script)
 	out, err := w.d.o.Site.Script(ctx, Script{Run: w.id, Step: s.Key, Node: redoubt.NodeID(s.Node), Name: s.Action.Script, Args: s.Action.Args, Env: env,
 		Limit: s.Limit(), Leave: s.Action.Leave})
+	mayQuoteArguments := len(s.Action.Args) > 0 && len(out.Tail) > 0
+	if errors.Is(err, redoubt.ErrScript) && mayQuoteArguments { // The hint has the last line of output, and reaches events and alerts.
+		err = &redoubt.Error{Op: "complete step", Object: s.Key, Err: err, Hint: "an operator can read the script's output with redoubt plan status " + w.id}
+	}
 	return w.result(s, nil, out, err), nil
 }
 

@@ -28,6 +28,7 @@ type work struct {
 
 	retry  backoff.Delay // before groups are closed again
 	mu     sync.Mutex
+	all    []Step                             // of the run, as Next has last relocated them
 	nodes  map[redoubt.GroupID]redoubt.NodeID // see placed
 	failed map[string]bool                    // groups that this process could not close; true: another attempt would end in the same way
 }
@@ -56,7 +57,11 @@ func (w *work) Next(ctx context.Context) ([]operation.Step, error) {
 			w.log.Warn("cannot read the recovery plan that is being run", "err", err, "hint", redoubt.Hint(err))
 			return w.ends(catalog.EventStop), nil
 		}
-		steps, event := due(r, p.Steps(r.Kind, r.Direction), w.gaveUp)
+		all := Relocate(ctx, w.d.o.Cluster.Catalog(), w.d.o.Site, r, p.Steps(r.Kind, r.Direction))
+		w.mu.Lock()
+		w.all = all
+		w.mu.Unlock()
+		steps, event := due(r, all, w.gaveUp)
 		switch {
 		case len(steps) > 0:
 			return w.steps(steps), nil
@@ -171,6 +176,9 @@ func (w *work) result(s Step, ds []Disk, out Output, failure error) catalog.Adva
 	if failure != nil {
 		st.State, st.Error, st.Hint = catalog.TaskFailed, failure.Error(), redoubt.Hint(failure)
 		w.log.Warn("a plan step failed", "step", s.Key, "err", failure, "hint", st.Hint)
+	}
+	if text := s.Relocated(); text != "" && s.Type != catalog.TaskClose {
+		st.Hint = (&warnings{lines: []string{warningPrefix + text}}).appendTo(st.Hint)
 	}
 	return w.event(catalog.EventFinish, st)
 }

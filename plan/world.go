@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // World is what a plan is held against: what is there.
@@ -24,17 +25,20 @@ type ScriptAt struct{ Node, Script string }
 
 // Scripts returns which scripts the plan wants at which nodes, each once, in the plan's order.
 func (p *Plan) Scripts() (out []ScriptAt) {
-	for i := range p.Stages {
-		for _, l := range p.Stages[i].lists() {
-			for _, a := range l.actions {
-				at := ScriptAt{cmp.Or(a.Node, p.Node), a.Script}
-				if a.Script != "" && at.Node != "" && !slices.Contains(out, at) {
-					out = append(out, at)
-				}
-			}
+	for _, a := range p.Actions() {
+		at := ScriptAt{cmp.Or(a.Node, p.Node), a.Script}
+		if a.Script != "" && at.Node != "" && !slices.Contains(out, at) {
+			out = append(out, at)
 		}
 	}
 	return out
+}
+
+// Missing returns a fault, without a line, for each name in the plan that the world lacks.
+func (p *Plan) Missing(w *World) config.Faults {
+	k := &checker{p: p}
+	k.world(w)
+	return k.Faults
 }
 
 func (k *checker) world(w *World) {

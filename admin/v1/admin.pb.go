@@ -8931,7 +8931,9 @@ func (x *ReplaceNodeRequest) GetAcceptLoss() bool {
 
 type ReplaceNodeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Node          *ClusterNode           `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"` // the old one
+	Node          *ClusterNode           `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`         // the old one
+	Updated       []string               `protobuf:"bytes,2,rep,name=updated,proto3" json:"updated,omitempty"`   // the settings that now name the new node, such as "plan shop"
+	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"` // what is left for the operator to change
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8969,6 +8971,20 @@ func (*ReplaceNodeResponse) Descriptor() ([]byte, []int) {
 func (x *ReplaceNodeResponse) GetNode() *ClusterNode {
 	if x != nil {
 		return x.Node
+	}
+	return nil
+}
+
+func (x *ReplaceNodeResponse) GetUpdated() []string {
+	if x != nil {
+		return x.Updated
+	}
+	return nil
+}
+
+func (x *ReplaceNodeResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -10520,9 +10536,11 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x03old\x18\x01 \x01(\tR\x03old\x12\x12\n" +
 	"\x04with\x18\x02 \x01(\tR\x04with\x12\x1f\n" +
 	"\vaccept_loss\x18\x03 \x01(\bR\n" +
-	"acceptLoss\"H\n" +
+	"acceptLoss\"~\n" +
 	"\x13ReplaceNodeResponse\x121\n" +
-	"\x04node\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.ClusterNodeR\x04node\"\x83\x01\n" +
+	"\x04node\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.ClusterNodeR\x04node\x12\x18\n" +
+	"\aupdated\x18\x02 \x03(\tR\aupdated\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\x83\x01\n" +
 	"\x11RemoveNodeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x1f\n" +

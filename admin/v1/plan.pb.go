@@ -110,9 +110,10 @@ type RecoveryPlan struct {
 	By            string                 `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`
 	At            *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=at,proto3" json:"at,omitempty"`
 	Description   string                 `protobuf:"bytes,5,opt,name=description,proto3" json:"description,omitempty"`
-	Groups        []string               `protobuf:"bytes,6,rep,name=groups,proto3" json:"groups,omitempty"` // in the order of the stages
-	Text          []byte                 `protobuf:"bytes,7,opt,name=text,proto3" json:"text,omitempty"`     // only in GetPlanResponse
-	Runs          []*PlanRun             `protobuf:"bytes,8,rep,name=runs,proto3" json:"runs,omitempty"`     // newest first, without steps
+	Groups        []string               `protobuf:"bytes,6,rep,name=groups,proto3" json:"groups,omitempty"`     // in the order of the stages
+	Text          []byte                 `protobuf:"bytes,7,opt,name=text,proto3" json:"text,omitempty"`         // only in GetPlanResponse
+	Runs          []*PlanRun             `protobuf:"bytes,8,rep,name=runs,proto3" json:"runs,omitempty"`         // newest first, without steps
+	Problems      []string               `protobuf:"bytes,9,rep,name=problems,proto3" json:"problems,omitempty"` // the groups, nodes, hosts and scripts that it names, but the site lacks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -199,6 +200,13 @@ func (x *RecoveryPlan) GetText() []byte {
 func (x *RecoveryPlan) GetRuns() []*PlanRun {
 	if x != nil {
 		return x.Runs
+	}
+	return nil
+}
+
+func (x *RecoveryPlan) GetProblems() []string {
+	if x != nil {
+		return x.Problems
 	}
 	return nil
 }
@@ -2422,7 +2430,7 @@ const file_admin_v1_plan_proto_rawDesc = "" +
 	"\x06column\x18\x02 \x01(\rR\x06column\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x12\n" +
-	"\x04hint\x18\x05 \x01(\tR\x04hint\"\xf5\x01\n" +
+	"\x04hint\x18\x05 \x01(\tR\x04hint\"\x91\x02\n" +
 	"\fRecoveryPlan\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x0e\n" +
@@ -2431,7 +2439,8 @@ const file_admin_v1_plan_proto_rawDesc = "" +
 	"\vdescription\x18\x05 \x01(\tR\vdescription\x12\x16\n" +
 	"\x06groups\x18\x06 \x03(\tR\x06groups\x12\x12\n" +
 	"\x04text\x18\a \x01(\fR\x04text\x12-\n" +
-	"\x04runs\x18\b \x03(\v2\x19.redoubt.admin.v1.PlanRunR\x04runs\"\x9d\x04\n" +
+	"\x04runs\x18\b \x03(\v2\x19.redoubt.admin.v1.PlanRunR\x04runs\x12\x1a\n" +
+	"\bproblems\x18\t \x03(\tR\bproblems\"\x9d\x04\n" +
 	"\aPlanRun\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04plan\x18\x02 \x01(\tR\x04plan\x12\x18\n" +

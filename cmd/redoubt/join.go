@@ -36,6 +36,7 @@ Run the command again to complete an interrupted join. Use - as TOKEN to read st
 				return err
 			}
 			a.warn(m.Warnings)
+			m.Warnings = nil
 			ctx := c.Context()
 			if c.Flags().Changed("timeout") && a.timeout > 0 { // an operator may take longer than its default
 				var cancel context.CancelFunc
@@ -48,6 +49,7 @@ Run the command again to complete an interrupted join. Use - as TOKEN to read st
 			if err := m.Join(ctx, token, replace, waiting); err != nil {
 				return err
 			}
+			a.warn(m.Warnings)
 			runs, err := m.startDaemon(ctx, replace)
 			if err != nil {
 				return err
@@ -62,7 +64,7 @@ Run the command again to complete an interrupted join. Use - as TOKEN to read st
 	relayFlag(c, &m.Relays)
 	c.Flags().BoolVar(&m.AllowRemoteProtect, "allow-remote-protect", false, "let the secondary site protect the host's VMs, its blank disks and those in source.remote_disks (configuration keys source.allow_remote_protect and libvirt.allow_remote_protect)")
 	c.Flags().BoolVar(&m.AllowRemoteServer, "allow-remote-server", false, "let the secondary site protect the whole server, and so read all of its disks (configuration key source.allow_remote_server)")
-	c.Flags().BoolVar(&replace, "replace", false, "replace the existing key and certificate with new ones")
+	c.Flags().BoolVar(&replace, "replace", false, "replace the existing key and certificate with new ones, and the addresses of former nodes in the configuration")
 	return c
 }
 

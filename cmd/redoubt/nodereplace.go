@@ -25,6 +25,7 @@ A dead node that served failed-over disks may have the only copy of their last w
 			if err != nil {
 				return err
 			}
+			a.warn(r.Warnings)
 			if !noWait {
 				if _, err = a.waitNode(c.Context(), args[0], gone); err != nil {
 					return err
@@ -35,6 +36,9 @@ A dead node that served failed-over disks may have the only copy of their last w
 					fmt.Fprintf(w, "%s is taking over from %s; run redoubt node list to see the progress\n", args[1], args[0])
 				} else {
 					fmt.Fprintf(w, "%s took over from %s, which is removed\n", args[1], args[0])
+				}
+				for _, setting := range r.Updated {
+					fmt.Fprintf(w, "%s now names %s instead of %s; change your own copy or site file too\n", setting, args[1], args[0])
 				}
 			})
 		}),

@@ -138,6 +138,11 @@ func planListCommand(a *app) *cobra.Command {
 						t.row(row...)
 					}
 					t.flush()
+					for _, p := range r.Plans {
+						for _, problem := range p.Problems {
+							fmt.Fprintf(w, "warning: plan %s: %s\n", p.Name, oneLine(problem))
+						}
+					}
 				})
 		}),
 	}

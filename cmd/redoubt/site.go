@@ -34,8 +34,8 @@ to start, but has no redundancy. Run it again to complete an interrupted setup o
 tokens; with --if-needed, only the first run creates tokens. The site encrypts its data,
 and only the first run prints its recovery key.
 
-If the printed address is wrong, run it again with --advertise. This restarts redoubtd. Hosts that
-have already joined need the new address in source.targets, unless the old one still works.`,
+If the printed address is wrong, run it again with --advertise. This restarts redoubtd. Unless the old
+address still works, run "redoubt join" again with a new token on hosts that have already joined.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) (err error) {
 			defer func() { m.showRecoveryKey(err) }()
 			if err := m.prepare(c, enrol.Token{Role: pki.RoleTarget}); err != nil {

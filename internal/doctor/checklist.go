@@ -3,6 +3,7 @@ package doctor
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -22,14 +23,17 @@ type Progress struct {
 	WaitingHosts int // have joined, but need approval
 	Groups       int // protected, or on their first copy
 	Recoverable  int // of those, the ones whose first copy is complete
-	Tested       int // of the groups, the ones that have passed a test failover
 	Keys         keyring.Status
 	Channels     int // that carry alerts
 	Delivering   int // of those, the ones that have delivered a message and do not fail
 	Nodes        int // active
-	Locked       int // groups
 	HasArchive   bool
-	Archived     int // groups with a sound point in the archive
+
+	// These name some of the Groups.
+	Untested    []string // have not passed a test failover
+	Unlocked    []string // have no retention lock
+	Unarchived  []string // have no sound point in the archive
+	Unscheduled []string // are archived by no policy
 
 	Errors map[string]error // why an item cannot be judged, by its name
 }
@@ -91,10 +95,14 @@ func (p *Progress) judge(item string) *adminv1.Finding {
 		}
 		return todo(Alerts, Warning, false, "no alert channel is set up, so Redoubt cannot send alerts", "run redoubt alert setup --email ADDRESS --smtp HOST, then redoubt alert test")
 	case checklist.Test:
-		if p.Tested > 0 {
-			return done(Setup, "%s passed a test failover", counted(p.Tested, "group has", "groups have"))
+		const fix = "run redoubt failover test GROUP, check the copy, then run redoubt failover cleanup GROUP"
+		switch len(p.Untested) {
+		case p.Groups:
+			return todo(Setup, Note, false, "no protected group has passed a test failover", fix)
+		case 0:
+			return done(Setup, "%s passed a test failover", counted(p.Groups, "group has", "groups have"))
 		}
-		return todo(Setup, Note, false, "no protected group has passed a test failover", "run redoubt failover test GROUP, check the copy, then run redoubt failover cleanup GROUP")
+		return todo(Setup, Note, false, p.some(p.Untested, "not passed a test failover"), fix)
 	case checklist.Nodes:
 		if p.Nodes >= wantedNodes {
 			return done(Setup, "the site has %d nodes", p.Nodes)
@@ -102,18 +110,43 @@ func (p *Progress) judge(item string) *adminv1.Finding {
 		return todo(Setup, Note, false, fmt.Sprintf("the site has %s, so it stops if a node fails", counted(p.Nodes, "node", "nodes")),
 			"run redoubt token create --role target, then the redoubt join command that it prints on each new node")
 	case checklist.Lock:
-		if p.Locked > 0 {
-			return done(Setup, "%s a retention lock", counted(p.Locked, "group has", "groups have"))
+		const fix = "run redoubt retention lock GROUP PERIOD"
+		switch len(p.Unlocked) {
+		case p.Groups:
+			return todo(Setup, Note, false, "no group has a retention lock, so an intruder could delete recovery points", fix)
+		case 0:
+			return done(Setup, "%s a retention lock", counted(p.Groups, "group has", "groups have"))
 		}
-		return todo(Setup, Note, false, "no group has a retention lock, so an intruder could delete recovery points", "run redoubt retention lock GROUP PERIOD")
+		return todo(Setup, Note, false, p.some(p.Unlocked, "no retention lock"), fix)
 	}
+	return p.judgeArchive()
+}
+
+func (p *Progress) judgeArchive() *adminv1.Finding {
+	const archiveNow = "run redoubt archive now GROUP --keep PERIOD"
 	switch {
-	case p.Archived > 0:
-		return done(Setup, "%s a recovery point in the archive", counted(p.Archived, "group has", "groups have"))
-	case p.HasArchive:
-		return todo(Setup, Note, true, "the archive is set up, but has no recovery point yet", "run redoubt archive now GROUP --keep PERIOD, and add the key archive to a policy")
+	case !p.HasArchive:
+		return todo(Setup, Note, false, "there is no archive, so no copy outlives the loss of both sites", "run redoubt archive setup --bucket URL")
+	case len(p.Unarchived) == p.Groups:
+		return todo(Setup, Note, true, "the archive is set up, but has no recovery point yet", archiveNow+", and add the key archive to a policy")
+	case len(p.Unscheduled) > 0:
+		return todo(Setup, Note, true, p.some(p.Unscheduled, "no schedule for archiving"), "add the key archive to a policy that matches these groups")
+	case len(p.Unarchived) > 0:
+		return todo(Setup, Note, true, p.some(p.Unarchived, "no recovery point in the archive yet"), archiveNow+", or wait for the schedule")
 	}
-	return todo(Setup, Note, false, "there is no archive, so no copy outlives the loss of both sites", "run redoubt archive setup --bucket URL")
+	return done(Setup, "%s a schedule for archiving, and a recovery point in the archive", counted(p.Groups, "group has", "groups have"))
+}
+
+// some returns a text such as "2 of 5 groups have no retention lock: db, web".
+func (p *Progress) some(groups []string, lack string) string {
+	const shown = 5
+	verb, names := "have", strings.Join(groups[:min(len(groups), shown)], ", ")
+	if len(groups) == 1 {
+		verb = "has"
+	} else if len(groups) > shown {
+		names += " and others"
+	}
+	return fmt.Sprintf("%d of %s %s %s: %s", len(groups), counted(p.Groups, "group", "groups"), verb, lack, names)
 }
 
 // judgeKeys reminds of a recovery key that may never have been saved. Health reports missing keys.

@@ -12,9 +12,12 @@ import (
 
 func TestWhatIsSetUpButUnprovenStaysOpen(t *testing.T) {
 	rotating := keyring.Status{Exists: true, Encrypt: true, Verified: time.Now(), Pending: keyring.Wrapped{Public: "age1"}}
+	one := []string{"db"}
 	for _, p := range []Progress{
+		{Groups: 2, Untested: one, Unlocked: one, HasArchive: true, Unarchived: one},
+		{Groups: 2, Untested: one, Unlocked: one, HasArchive: true, Unscheduled: one},
 		{},
-		{WaitingHosts: 1, Groups: 1, Keys: keyring.Status{Exists: true, Encrypt: true}, Channels: 1, Nodes: 2, HasArchive: true},
+		{WaitingHosts: 1, Groups: 1, Untested: one, Unlocked: one, Unarchived: one, Keys: keyring.Status{Exists: true, Encrypt: true}, Channels: 1, Nodes: 2, HasArchive: true},
 		{Keys: rotating, Delivering: 1, Errors: map[string]error{checklist.Alert: redoubt.ErrCorrupt}},
 	} {
 		found := p.Checklist()

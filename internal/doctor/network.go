@@ -80,7 +80,7 @@ func (c *Computer) node(ctx context.Context, n Node) Findings {
 	case errors.Is(err, version.ErrTooOld):
 		return Failed(Versions, Problem, err, upgradeFix)
 	case n.Former:
-		return Found(Ports, Note, "the configuration lists "+addr+", which does not respond and is not a node of the site", "remove the address from redoubtd.yaml")
+		return Passed(Ports, "the configured address %s is no longer a node's; the daemon uses those that it has learned from the site", addr)
 	default:
 		return unreachable(addr, err)
 	}

@@ -197,9 +197,10 @@ var scenarios = []*group{
 		},
 	},
 	{
-		name:  "Policies, plans and repeated commands",
-		tier:  system,
-		tests: map[string]string{"systest": `TestPlanSurvivesItsNode TestPolicyReachesAllGroups TestSettingsCommandsCanBeRepeated`},
+		name: "Policies, plans and repeated commands",
+		tier: system,
+		tests: map[string]string{"systest": `TestPlanSurvivesItsNode TestPlansAndHostsFollowAReplacedNode TestPolicyReachesAllGroups
+			TestSettingsCommandsCanBeRepeated`},
 		code: []string{
 			"plan/", "policy/", "internal/base/effect/", "internal/daemon/policies.go", "internal/daemon/service/plan",
 			"internal/daemon/service/policies.go", "internal/daemon/service/repeat.go", "cmd/redoubt/plan.go", "cmd/redoubt/plancommit.go",

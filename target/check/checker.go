@@ -143,6 +143,12 @@ func (c *Checker) Has(script string) bool {
 	return err == nil
 }
 
+// Missing returns why a check with this script could not start on this node, or nil.
+func (c *Checker) Missing(script string) error {
+	_, err := c.newRun(Request{Script: script})
+	return err
+}
+
 // TimeLimit returns how long a check of one point may take.
 func (c *Checker) TimeLimit() time.Duration { return c.o.Time }
 

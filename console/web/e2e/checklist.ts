@@ -203,7 +203,7 @@ test("an operator completes the checklist, and a viewer cannot", async ({ page, 
     await expectDone(page, "Lock recovery points");
   });
 
-  await test.step("the archive counts only with a point", async () => {
+  await test.step("the archive counts only with a point and a schedule", async () => {
     await open(page, "Keep a copy in an archive", "Set up archive");
     await dialog(page).getByLabel("Bucket", { exact: true }).fill(setting("BUCKET"));
     await dialog(page).getByLabel("Access key").fill(setting("ACCESS_KEY"));
@@ -217,6 +217,9 @@ test("an operator completes the checklist, and a viewer cannot", async ({ page, 
     await open(page, "Keep a copy in an archive", "Archive a point");
     await look(page, "archive-now");
     await confirm(page, "Archive a point");
+    await expect(item(page, "Keep a copy in an archive")).toContainText("no schedule for archiving");
+    const policy = "name: archived\narchive: { keep_daily: 2 }\n";
+    await site.run("t1", "policy", "put", site.file("archived.yaml", policy));
     await expectDone(page, "Keep a copy in an archive");
   });
 

@@ -1,6 +1,7 @@
 package sitesettings
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
+	"github.com/redoubt-dr/redoubt/plan"
 	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/policy/store"
 )
@@ -173,9 +175,16 @@ func (p *planner) plans(ctx context.Context) {
 		}
 	}
 	for _, text := range p.want.Plans {
-		name, t := namedTree(text)
+		visible := text
+		if !p.site.canCheck() { // The site has hidden the arguments in its plans.
+			visible = plan.HideArguments(text)
+		}
+		name, t := namedTree(visible)
 		s := p.add(settingPlan+name, string(text), find(has, name), t, call(c.PutPlan, &adminv1.PutPlanRequest{Text: text, Force: true})) // Its groups and hosts may come later.
 		s.Err = tooMany(s, &count, catalog.MaxRecoveryPlans, "plans")
+		if !bytes.Equal(visible, text) {
+			s.Warnings = append(s.Warnings, "the arguments of its scripts were not compared, because only an operator may see them")
+		}
 		if s.Action != None {
 			r, _ := c.ValidatePlan(ctx, &adminv1.ValidatePlanRequest{Text: text}) // It only adds warnings.
 			for _, fault := range r.GetFaults() {

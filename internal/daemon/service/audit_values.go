@@ -35,6 +35,9 @@ func isSecret(f protoreflect.FieldDescriptor) bool {
 func describe(m protoreflect.Message) (text string, secret bool) {
 	value := func(f protoreflect.FieldDescriptor, v protoreflect.Value) string {
 		switch {
+		case f.FullName() == "redoubt.admin.v1.PutPlanRequest.text": // A plan that is refused may have an argument anywhere.
+			secret = true
+			return plan.Hidden
 		case f.Kind() == protoreflect.BytesKind && (f.Name() == "path" || f.Name() == "text"):
 			return string(v.Bytes())
 		case f.Kind() == protoreflect.BytesKind:
@@ -157,7 +160,7 @@ func (s *Service) siteSetting(ctx context.Context, name string, request any) (st
 		return string(p.GetText()), true
 	case *adminv1.PutPlanRequest, *adminv1.DeletePlanRequest:
 		p, _ := c.RecoveryPlan(name + documentName(request))
-		return string(p.Text), true
+		return string(plan.HideArguments(p.Text)), true
 	case *adminv1.SetLinkRequest, *adminv1.DeleteLinkRequest:
 		all, _ := sitelink.Limits(c)
 		for _, l := range all {

@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/monitor/alert"
 	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 	"github.com/redoubt-dr/redoubt/internal/site/checklist"
+	"github.com/redoubt-dr/redoubt/policy"
 )
 
 // DismissChecklistItem hides an item of the site's checklist, or shows it again.
@@ -57,6 +58,8 @@ func (t *Target) checklist(context.Context) doctor.Findings {
 			p.Nodes++
 		}
 	}
+	schedules, err := t.Policies.ArchiveSchedules()
+	p.Errors[checklist.Archive] = err
 	p.HasArchive = t.Archiver.Archive() != nil
 	for _, g := range c.Groups() {
 		if g.State == catalog.StateUnprotected {
@@ -65,15 +68,18 @@ func (t *Target) checklist(context.Context) doctor.Findings {
 		if p.Groups++; g.Baseline > 0 {
 			p.Recoverable++
 		}
-		if c.Locked(g.ID) {
-			p.Locked++
-		}
-		if t.Archiver.HasSoundPoint(&g) {
-			p.Archived++
-		}
 		// A recovery check is a test failover that a script has judged.
-		if slices.Contains(record.Tested, g.UUID) || slices.ContainsFunc(c.Checks(g.ID), func(k catalog.Check) bool { return k.Passed }) {
-			p.Tested++
+		if !slices.Contains(record.Tested, g.UUID) && !slices.ContainsFunc(c.Checks(g.ID), func(k catalog.Check) bool { return k.Passed }) {
+			p.Untested = append(p.Untested, string(g.ID))
+		}
+		if !c.Locked(g.ID) {
+			p.Unlocked = append(p.Unlocked, string(g.ID))
+		}
+		if !t.Archiver.HasSoundPoint(&g) {
+			p.Unarchived = append(p.Unarchived, string(g.ID))
+		}
+		if schedules != nil && schedules(&g) == (policy.Archive{}) {
+			p.Unscheduled = append(p.Unscheduled, string(g.ID))
 		}
 	}
 	return p.Checklist()

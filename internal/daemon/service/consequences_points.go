@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 	"github.com/redoubt-dr/redoubt/internal/relay"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
+	"github.com/redoubt-dr/redoubt/plan"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 
@@ -121,7 +122,7 @@ func lostBranch(group string, b *adminv1.Branch, fate string) *adminv1.Consequen
 	return c
 }
 
-// assessForget returns only a notice, because a group can be forgotten only after its points are deleted.
+// assessForget returns only notices, because a group can be forgotten only after its points are deleted.
 func (s *Service) assessForget(_ context.Context, r *adminv1.ForgetGroupRequest) ([]*adminv1.Consequence, error) {
 	g, ok := s.router.target.Node.Catalog().Group(redoubt.GroupID(r.GetGroup()))
 	if !ok || g.State != catalog.StateUnprotected {
@@ -129,7 +130,11 @@ func (s *Service) assessForget(_ context.Context, r *adminv1.ForgetGroupRequest)
 	}
 	c := notice(fmt.Sprintf("the site's record of group %s would be deleted, including who unprotected it and when", g.ID))
 	c.Group = r.GetGroup()
-	return []*adminv1.Consequence{c}, nil
+	list := []*adminv1.Consequence{c}
+	for _, rp := range s.plans.state.plansThat(func(p *plan.Plan) bool { return slices.Contains(p.GroupNames(), r.GetGroup()) }) {
+		list = append(list, notice(fmt.Sprintf("plan %s names group %s, so its runs would fail until you edit it", rp.Name, g.ID)))
+	}
+	return list, nil
 }
 
 func (s *Service) assessDropBranch(ctx context.Context, r *adminv1.DropBranchRequest) ([]*adminv1.Consequence, error) {
@@ -181,7 +186,8 @@ func (s *Service) assessDropSpool(_ context.Context, r *adminv1.DropSpoolRequest
 	return forced(list), nil
 }
 
-// assessDeletePlan counts only the runs as a loss, because the event log keeps the plan's text.
+// assessDeletePlan counts only the runs as a loss, because the event log keeps the plan's text, apart from
+// the arguments of its scripts.
 func (s *Service) assessDeletePlan(_ context.Context, r *adminv1.DeletePlanRequest) ([]*adminv1.Consequence, error) {
 	c := s.router.target.Node.Catalog()
 	_, exists := c.RecoveryPlan(r.GetName())
@@ -217,11 +223,14 @@ func (s *Service) assessApproval(ctx context.Context, r *adminv1.ApproveRequestR
 // assessRemoveNode shows what the request's own flags give up. The handler refuses without them.
 func (s *Service) assessRemoveNode(_ context.Context, r *adminv1.RemoveNodeRequest) (list []*adminv1.Consequence, _ error) {
 	node, id := s.router.target.Node, redoubt.NodeID(r.GetName())
+	for _, setting := range s.settingsNaming(r.GetName()) {
+		list = append(list, notice(fmt.Sprintf("%s would still name node %s, and needs to be edited", setting, id)))
+	}
 	if !r.GetForce() || node.Alive(id) {
-		return nil, nil
+		return list, nil
 	}
 	if r.GetAcceptLoss() {
-		list = s.abandonedWrites(id)
+		list = append(list, s.abandonedWrites(id)...)
 	}
 	if lost := node.Catalog().LostWithout(id, node.Alive); lost > 0 && (r.GetAcceptLoss() || r.GetLoseSegments() > 0) {
 		c := loss(admin.KindIrreversible, "segments of "+r.GetName(), fmt.Sprintf("%s could not be rebuilt without node %s, so some recovery points would stay unreadable", countOf(lost, "segment"), id), "start the node again if you can")
@@ -231,11 +240,14 @@ func (s *Service) assessRemoveNode(_ context.Context, r *adminv1.RemoveNodeReque
 	return forced(list), nil
 }
 
-func (s *Service) assessReplaceNode(_ context.Context, r *adminv1.ReplaceNodeRequest) ([]*adminv1.Consequence, error) {
-	if !r.GetAcceptLoss() {
-		return nil, nil
+func (s *Service) assessReplaceNode(_ context.Context, r *adminv1.ReplaceNodeRequest) (list []*adminv1.Consequence, _ error) {
+	for _, setting := range s.settingsNaming(r.GetOld()) {
+		list = append(list, notice(fmt.Sprintf("%s would be changed to name %s instead of %s", setting, r.GetWith(), r.GetOld())))
 	}
-	return forced(s.abandonedWrites(redoubt.NodeID(r.GetOld()))), nil
+	if r.GetAcceptLoss() {
+		list = append(list, forced(s.abandonedWrites(redoubt.NodeID(r.GetOld())))...)
+	}
+	return list, nil
 }
 
 func (s *Service) abandonedWrites(id redoubt.NodeID) []*adminv1.Consequence {

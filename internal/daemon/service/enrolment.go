@@ -198,14 +198,7 @@ func (s *Service) nameInUse(id pki.Identity) string {
 
 // namesOperator reports whether a confirmation of the plan names the operator.
 func namesOperator(p *plan.Plan, operator string) bool {
-	for _, stage := range p.Stages {
-		for _, action := range slices.Concat(stage.Pre, stage.Post, stage.Cleanup) {
-			if slices.Contains(action.Operators, operator) {
-				return true
-			}
-		}
-	}
-	return false
+	return slices.ContainsFunc(p.Actions(), func(a *plan.Action) bool { return slices.Contains(a.Operators, operator) })
 }
 
 // joinEvent describes the use of a token, which is no call of the admin API.

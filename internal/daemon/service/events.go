@@ -63,6 +63,7 @@ func (s *eventLog) ListEvents(ctx context.Context, r *adminv1.ListEventsRequest)
 		Warnings: found.Damaged, NoLeader: noLeader, Sentences: map[uint64]string{}}
 	for i := range found.Events {
 		e := found.Events[i].Proto()
+		hideLoggedArguments(ctx, e)
 		out.Events, out.Sentences[e.Seq] = append(out.Events, e), events.Sentence(e)
 	}
 	return out, nil

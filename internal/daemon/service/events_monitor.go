@@ -89,6 +89,7 @@ func (s *Service) observeHealth(own reporting.Report) map[string]events.Observat
 		add(object, failing)
 	}
 	add(events.Site, h.target.archiveHealth().GetReasons())
+	add(events.Site, healthpb.Messages(h.planHealth.ofPlans()...))
 	nodes := slices.DeleteFunc(h.clusterNodes(), func(n *adminv1.ClusterNode) bool { return n.State == states.NodeRemoved })
 	restarting, revoked := map[string]bool{}, h.target.revokedNodes()
 	for _, n := range nodes {

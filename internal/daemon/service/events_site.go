@@ -50,6 +50,7 @@ func (s *Service) ServeEvents(server *rpc.Server, nodes *rpc.Pool) (run func(con
 		var running sync.WaitGroup
 		running.Go(func() { l.witness.Run(ctx) })
 		running.Go(func() { events.Forward(ctx, l.target.Node, l.target.Node.IsLeader) })
+		running.Go(func() { s.plans.watchScripts(ctx) })
 		rounds := make(chan reporting.Report)
 		running.Go(func() { s.exchangeHealth(ctx, rounds) })
 		s.monitor(ctx, rounds)

@@ -33,10 +33,11 @@ type assessor struct {
 	peers    *peers
 	troubles troubles
 
-	documents document.Checker
-	reach     reachability
-	reported  *reporting.Board // used on nodes
-	sender    reporting.Sender // used on all other daemons, and on nodes that protect disks
+	planHealth *planHealth
+	documents  document.Checker
+	reach      reachability
+	reported   *reporting.Board // used on nodes
+	sender     reporting.Sender // used on all other daemons, and on nodes that protect disks
 }
 
 // Certificates are the reasons to worry that lie in certificates and keys.

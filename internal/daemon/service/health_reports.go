@@ -80,6 +80,7 @@ func (s *Service) exchangeHealth(ctx context.Context, rounds chan<- reporting.Re
 		own.Own = slices.DeleteFunc(healthpb.Reasons(h.siteHealth(nil).Reasons), func(r health.Reason) bool {
 			return r.Is(health.NoQuorum) || r.Is(health.Exhausted) && h.target.Node.Exhausted(redoubt.NodeID(h.node.Name))
 		})
+		own.Own = append(own.Own, h.planHealth.ofChecks()...)
 		h.reported.SetOwn(own)
 		select {
 		case rounds <- own:

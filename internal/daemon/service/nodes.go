@@ -19,7 +19,10 @@ import (
 )
 
 // nodes changes which master targets there are, and tells how they keep their shards.
-type nodes struct{ *secondary }
+type nodes struct {
+	*secondary
+	plans *plans
+}
 
 // AddNode invites a node.
 func (s *nodes) AddNode(ctx context.Context, r *adminv1.AddNodeRequest) (*adminv1.AddNodeResponse, error) {
@@ -52,23 +55,38 @@ func (s *nodes) draining(name, successor string) bool {
 	return n.State == catalog.NodeDraining && string(n.Successor) == successor && n.Leave == (successor != "")
 }
 
-// ReplaceNode begins a replacement.
+// ReplaceNode begins a replacement, and gives the new node the old one's place in the site's settings.
 func (s *nodes) ReplaceNode(ctx context.Context, r *adminv1.ReplaceNodeRequest) (*adminv1.ReplaceNodeResponse, error) {
+	// This comes first, because a node that is replaced may have little time left once that has begun.
+	edits, warnings := s.successorEdits(ctx, r.GetOld(), r.GetWith())
+	if err := s.beginReplacement(ctx, r); err != nil {
+		return nil, err
+	}
+	out := &adminv1.ReplaceNodeResponse{Warnings: warnings}
+	for _, e := range edits {
+		if err := e.apply(ctx); err != nil {
+			out.Warnings = append(out.Warnings, stillNames(e.setting, r.GetOld(), err))
+		} else {
+			out.Updated = append(out.Updated, e.setting)
+		}
+	}
+	out.Node = s.clusterNode(r.GetOld())
+	return out, nil
+}
+
+func (s *nodes) beginReplacement(ctx context.Context, r *adminv1.ReplaceNodeRequest) error {
 	if r.GetWith() != "" && s.draining(r.GetOld(), r.GetWith()) {
-		return &adminv1.ReplaceNodeResponse{Node: s.clusterNode(r.GetOld())}, nil
+		return nil
 	}
 	if err := s.holdsOnlyCopy("replace node", r.GetOld()); err != nil {
-		return nil, err
+		return err
 	}
 	if !r.GetAcceptLoss() {
 		if err := s.losesWrites(ctx, "replace node", redoubt.NodeID(r.GetOld()), fmt.Sprintf("redoubt node replace %s %s --accept-loss", r.GetOld(), r.GetWith())); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	if err := s.target.Store.ReplaceNode(ctx, redoubt.NodeID(r.GetOld()), redoubt.NodeID(r.GetWith())); err != nil {
-		return nil, err
-	}
-	return &adminv1.ReplaceNodeResponse{Node: s.clusterNode(r.GetOld())}, nil
+	return s.target.Store.ReplaceNode(ctx, redoubt.NodeID(r.GetOld()), redoubt.NodeID(r.GetWith()))
 }
 
 // RemoveNode removes a node that has nothing left, or a dead one.

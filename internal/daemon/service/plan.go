@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -28,6 +26,7 @@ type plans struct {
 	target  *Target
 	peers   *peers
 	scripts *scripts
+	state   *planHealth
 
 	// DrivePlans sets these.
 	driver *plan.Driver
@@ -41,9 +40,9 @@ func (s *plans) PutPlan(ctx context.Context, r *adminv1.PutPlanRequest) (*adminv
 	if err != nil {
 		return nil, &redoubt.Error{Op: "store plan", Err: err, Hint: "the format of plans is described in docs/guides/recovery-plans.md"}
 	}
-	for _, peer := range s.node.Screen.Older() { // A node of 0.6.0 would stop a run of a plan with this key.
-		if peer.Role == pki.RoleTarget && len(p.Accept) > 0 {
-			return nil, &redoubt.Error{Op: "store plan", Object: p.Name, Err: fmt.Errorf("%s is too old for the key accept: %w", peer, redoubt.ErrState), Hint: "upgrade all nodes first"}
+	for _, peer := range s.node.Screen.Older() { // A node of 0.6.0 would stop a run of such a plan.
+		if feature := newFeature(p); peer.Role == pki.RoleTarget && feature != "" {
+			return nil, &redoubt.Error{Op: "store plan", Object: p.Name, Err: fmt.Errorf("%s is too old for %s: %w", peer, feature, redoubt.ErrState), Hint: "upgrade all nodes first"}
 		}
 	}
 	w, _ := s.planWorld(ctx, p)
@@ -56,8 +55,24 @@ func (s *plans) PutPlan(ctx context.Context, r *adminv1.PutPlanRequest) (*adminv
 		return nil, err
 	}
 	rp, _ := s.target.Node.Catalog().RecoveryPlan(p.Name)
-	out.Plan = s.planInfo(rp)
+	s.state.noteScripts(w.Scripts)
+	out.Plan = s.planInfo(ctx, rp, s.state.problems())
 	return out, nil
+}
+
+// newFeature names something in the plan that version 0.6.0 cannot read, or returns "".
+func newFeature(p *plan.Plan) string {
+	if len(p.Accept) > 0 {
+		return "the key accept"
+	}
+	for _, a := range p.Actions() {
+		for _, name := range a.Operators {
+			if redoubt.ValidName("operator", name) != nil {
+				return "an operator's name such as " + name
+			}
+		}
+	}
+	return ""
 }
 
 // ValidatePlan says everything that is wrong with a plan.
@@ -80,74 +95,18 @@ func Faults(err error) (out []*adminv1.PlanFault) {
 	return out
 }
 
-// askScripts bounds the question to one node.
-const askScripts = 10 * time.Second
-
 // planWorld is what the plan is held against. unknown says what no node could tell.
 func (s *plans) planWorld(ctx context.Context, p *plan.Plan) (w *plan.World, unknown []string) {
-	w = &plan.World{Scripts: map[plan.ScriptAt]error{}}
-	sources := map[string]bool{}
-	for _, g := range s.target.Node.Catalog().Groups() {
-		w.Groups = append(w.Groups, string(g.ID))
-		sources[g.Source] = true
-	}
-	w.Sources = slices.Sorted(maps.Keys(sources))
-	for _, n := range s.target.Node.Catalog().Nodes() {
-		w.Targets = append(w.Targets, string(n.ID))
-	}
-	byNode := map[string][]string{}
-	for _, at := range p.Scripts() {
-		if slices.Contains(w.Targets, at.Node) || slices.Contains(w.Sources, at.Node) {
-			byNode[at.Node] = append(byNode[at.Node], at.Script)
-		}
-	}
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for node, scripts := range byNode {
-		wg.Go(func() {
-			errs, err := s.askScripts(ctx, redoubt.NodeID(node), scripts)
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				unknown = append(unknown, fmt.Sprintf("cannot check the scripts on %s: %v", node, err))
-				return
-			}
-			for i, e := range errs {
-				w.Scripts[plan.ScriptAt{Node: node, Script: scripts[i]}] = e
-			}
-		})
-	}
-	wg.Wait()
-	slices.Sort(unknown)
+	w = s.target.planNames()
+	w.Scripts, unknown = s.findScripts(ctx, w, p.Scripts())
 	return w, unknown
-}
-
-// askScripts asks a node what is wrong with scripts of its.
-func (s *plans) askScripts(ctx context.Context, node redoubt.NodeID, scripts []string) ([]error, error) {
-	if node == redoubt.NodeID(s.node.Name) {
-		return s.scripts.checkScripts(scripts), nil
-	}
-	r, err := callDaemon(ctx, s.peers, node, askScripts, client.CheckPlanScripts, &adminv1.CheckPlanScriptsRequest{Scripts: scripts})
-	if err != nil {
-		return nil, err
-	}
-	if len(r.Errors) != len(scripts) || len(r.Hints) != len(scripts) {
-		return nil, &redoubt.Error{Op: "check the scripts on", Object: string(node), Err: redoubt.ErrVersion}
-	}
-	out := make([]error, len(scripts))
-	for i, msg := range r.Errors {
-		if msg != "" {
-			out[i] = &redoubt.Error{Op: "use script", Object: scripts[i], Err: errors.New(msg), Hint: r.Hints[i]}
-		}
-	}
-	return out, nil
 }
 
 // ListPlans returns the plans, and what became of their runs.
 func (s *plans) ListPlans(ctx context.Context, r *adminv1.ListPlansRequest) (*adminv1.ListPlansResponse, error) {
-	out := &adminv1.ListPlansResponse{}
+	out, problems := &adminv1.ListPlansResponse{}, s.state.problems()
 	for _, rp := range s.target.Node.Catalog().RecoveryPlans() {
-		out.Plans = append(out.Plans, s.planInfo(rp))
+		out.Plans = append(out.Plans, s.planInfo(ctx, rp, problems))
 	}
 	return out, nil
 }
@@ -158,8 +117,8 @@ func (s *plans) GetPlan(ctx context.Context, r *adminv1.GetPlanRequest) (*adminv
 	if err != nil {
 		return nil, err
 	}
-	out := s.planInfo(rp)
-	out.Text = rp.Text
+	out := s.planInfo(ctx, rp, s.state.problems())
+	out.Text = planTextFor(ctx, rp.Text)
 	return &adminv1.GetPlanResponse{Plan: out}, nil
 }
 
@@ -172,15 +131,15 @@ func (s *plans) plan(name string) (catalog.RecoveryPlan, error) {
 }
 
 // planInfo describes a plan without its text.
-func (s *plans) planInfo(rp catalog.RecoveryPlan) *adminv1.RecoveryPlan {
-	out := &adminv1.RecoveryPlan{Name: rp.Name, Version: rp.Version, By: rp.By, At: admin.FromNanos(rp.At)}
-	if p, err := plan.Stored(rp.Text); err == nil {
+func (s *plans) planInfo(ctx context.Context, rp catalog.RecoveryPlan, problems map[string][]string) *adminv1.RecoveryPlan {
+	out := &adminv1.RecoveryPlan{Name: rp.Name, Version: rp.Version, By: rp.By, At: admin.FromNanos(rp.At), Problems: problems[rp.Name]}
+	if p, err := s.state.parse(rp); err == nil {
 		out.Description, out.Groups = p.Description, p.GroupNames()
 	}
 	runs := s.target.Node.Catalog().Runs(rp.Name)
 	slices.Reverse(runs)
 	for i := range runs {
-		info := s.planRun(&runs[i])
+		info := s.planRun(ctx, &runs[i])
 		info.Steps = nil
 		out.Runs = append(out.Runs, info)
 	}
@@ -210,21 +169,26 @@ func (s *plans) PredictPlan(ctx context.Context, r *adminv1.PredictPlanRequest) 
 	if err != nil {
 		return nil, &redoubt.Error{Op: "read plan", Object: rp.Name, Err: err}
 	}
+	if !seesArguments(ctx) {
+		p.HideArguments()
+	}
+	steps := plan.Relocate(ctx, s.target.Node.Catalog(), s.site, &catalog.Run{}, p.Steps(kind, direction))
 	e := plan.Predict(p, kind, direction, plan.Timings(s.target.Node.Catalog().Runs(rp.Name), direction))
 	out := &adminv1.PredictPlanResponse{Plan: rp.Name, Version: rp.Version, Kind: kind.String(), Direction: direction.String(),
 		Expected: durationpb.New(e.Expected), Worst: durationpb.New(e.Worst)}
 	var placed map[redoubt.GroupID]redoubt.NodeID
 	if direction == catalog.RunFailover {
-		placed, out.Nodes = s.predictNodes(p.Steps(kind, direction))
+		placed, out.Nodes = s.predictNodes(steps)
 	}
-	for _, st := range e.Steps {
+	for i, st := range e.Steps { // They are the first of steps.
+		st.Step = steps[i]
 		if st.Step.Type == catalog.TaskGroup {
 			st.Step.Node = cmp.Or(st.Step.Node, string(placed[redoubt.GroupID(st.Step.Group.Name)]))
 		}
 		out.Steps = append(out.Steps, &adminv1.PredictedStep{Key: st.Step.Key, Type: st.Step.Type.String(), Node: st.Step.Node, What: st.Step.What(), Batch: uint32(st.Batch),
 			Expected: durationpb.New(st.Expected), Worst: durationpb.New(st.Worst), Measured: uint32(st.Measured), Assumes: st.Assumes})
 	}
-	if out.Groups, err = s.preview(ctx, rp, p, kind, direction, r.GetPoint(), placed); err != nil || kind == catalog.RunTest {
+	if out.Groups, err = s.preview(ctx, rp, p, steps, kind, direction, r.GetPoint(), placed); err != nil || kind == catalog.RunTest {
 		return out, err
 	}
 	out.Consequences, err = s.ofRun(ctx, &catalog.Run{Plan: rp.Name, Text: rp.Text, Kind: kind, Direction: direction}, "")

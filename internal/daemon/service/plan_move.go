@@ -38,7 +38,7 @@ func forRun(ctx context.Context, m plan.Move) context.Context {
 
 // runAsker identifies a run in the By field of its jobs. The catalog stores it, so it must not change.
 func runAsker(m plan.Move) string {
-	return redoubt.Clip(fmt.Sprintf("run %s, started by %s", m.Run, m.By), 256) // the limit of admin.OnBehalfOf
+	return redoubt.Clip(events.ForRun(m.Run, m.By), 256) // the limit of admin.OnBehalfOf
 }
 
 // ownsFailover reports whether the uncommitted failover of g belongs to the run. If an earlier

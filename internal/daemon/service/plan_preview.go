@@ -22,7 +22,7 @@ const (
 )
 
 // preview says what the step of each group would find if it began now.
-func (s *plans) preview(ctx context.Context, rp catalog.RecoveryPlan, p *plan.Plan, kind catalog.RunKind, direction catalog.RunDirection, wanted string, placed map[redoubt.GroupID]redoubt.NodeID) ([]*adminv1.PredictedGroup, error) {
+func (s *plans) preview(ctx context.Context, rp catalog.RecoveryPlan, p *plan.Plan, steps []plan.Step, kind catalog.RunKind, direction catalog.RunDirection, wanted string, placed map[redoubt.GroupID]redoubt.NodeID) ([]*adminv1.PredictedGroup, error) {
 	point, err := s.planPoint(rp, kind, wanted)
 	if err != nil && wanted != "" {
 		return nil, err
@@ -35,10 +35,13 @@ func (s *plans) preview(ctx context.Context, rp catalog.RecoveryPlan, p *plan.Pl
 	}
 	ctx, cancel := context.WithTimeout(ctx, previewLimit)
 	defer cancel()
-	steps := slices.DeleteFunc(p.Steps(kind, direction), func(step plan.Step) bool { return step.Type != catalog.TaskGroup })
+	steps = slices.DeleteFunc(slices.Clone(steps), func(step plan.Step) bool { return step.Type != catalog.TaskGroup })
 	return askEach(steps, previewParallel, func(step plan.Step) *adminv1.PredictedGroup {
 		v := groupPreview{&adminv1.PredictedGroup{Group: step.Group.Name}}
 		step.Node = cmp.Or(step.Node, string(placed[redoubt.GroupID(v.Group)]))
+		if text := step.Relocated(); text != "" {
+			v.add("node", states.CheckWarning, text, "correct the plan, and store it with redoubt plan put")
+		}
 		s.previewGroup(ctx, v, step, kind, direction, points[v.Group])
 		return v.PredictedGroup
 	}), nil

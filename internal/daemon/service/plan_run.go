@@ -45,7 +45,7 @@ func (s *plans) StartPlan(ctx context.Context, r *adminv1.StartPlanRequest) (*ad
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.StartPlanResponse{Run: s.planRun(&run)}, nil
+	return &adminv1.StartPlanResponse{Run: s.planRun(ctx, &run)}, nil
 }
 
 // planPoint is the point of all groups: for a test the same instant.
@@ -131,7 +131,7 @@ func (s *plans) GetPlanRun(ctx context.Context, r *adminv1.GetPlanRunRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.GetPlanRunResponse{Run: s.planRun(&run)}, nil
+	return &adminv1.GetPlanRunResponse{Run: s.planRun(ctx, &run)}, nil
 }
 
 func (s *plans) run(id string) (catalog.Run, error) {
@@ -166,7 +166,7 @@ func (s *plans) tell(ctx context.Context, id string, c catalog.AdvanceRun) (*adm
 		return nil, err
 	}
 	run, err := s.run(id)
-	return s.planRun(&run), err
+	return s.planRun(ctx, &run), err
 }
 
 // ConfirmPlanStep answers a step that waits for an operator.
@@ -175,7 +175,7 @@ func (s *plans) ConfirmPlanStep(ctx context.Context, r *adminv1.ConfirmPlanStepR
 	if err != nil {
 		return nil, err
 	}
-	if err := mayConfirm(ctx, &run, r.GetStep()); err != nil {
+	if err := mayAnswer(ctx, &run, r.GetStep(), r.GetRefuse()); err != nil {
 		return nil, err
 	}
 	st := catalog.RunStep{Key: r.GetStep(), State: catalog.TaskDone}
@@ -186,8 +186,13 @@ func (s *plans) ConfirmPlanStep(ctx context.Context, r *adminv1.ConfirmPlanStepR
 	return &adminv1.ConfirmPlanStepResponse{Run: info}, err
 }
 
-// mayConfirm refuses an operator who is not among those that the plan names.
-func mayConfirm(ctx context.Context, run *catalog.Run, step string) error {
+// mayAnswer refuses an operator who is not among those that the plan names for a step. So that no
+// failover is stuck without them, root on a node may refuse or skip the step, but not confirm it.
+func mayAnswer(ctx context.Context, run *catalog.Run, step string, refusesOrSkips bool) error {
+	who, _ := admin.PeerFrom(ctx)
+	if who.Local && refusesOrSkips {
+		return nil
+	}
 	p, err := plan.Stored(run.Text)
 	if err != nil {
 		return &redoubt.Error{Op: "read the recovery plan of the plan run", Object: run.ID(), Err: err}
@@ -196,9 +201,10 @@ func mayConfirm(ctx context.Context, run *catalog.Run, step string) error {
 		if s.Key != step || s.Action == nil || len(s.Action.Operators) == 0 {
 			continue
 		}
-		if who, _ := admin.PeerFrom(ctx); who.Role != pki.RoleOperator || !slices.Contains(s.Action.Operators, who.Name) {
-			return &redoubt.Error{Op: "confirm step", Object: step, Err: fmt.Errorf("%s is not one of the operators who may confirm this step: %w", who, redoubt.ErrDenied),
-				Hint: "the plan allows these operators: " + strings.Join(s.Action.Operators, ", ") + "; they must use their own certificate (--server https://HOST:PORT --identity DIR)"}
+		if who.Role != pki.RoleOperator || !slices.Contains(s.Action.Operators, who.Name) {
+			return &redoubt.Error{Op: "answer step", Object: step, Err: fmt.Errorf("%s is not one of the operators who may confirm or skip this step: %w", who, redoubt.ErrDenied),
+				Hint: "the plan allows these operators: " + strings.Join(s.Action.Operators, ", ") + "; they must use their own certificate (--server https://HOST:PORT --identity DIR) or sign in to the console" +
+					fmt.Sprintf("; without them, root on a node can run redoubt plan confirm %[1]s %[2]s --refuse, then redoubt plan resume %[1]s --skip %[2]s", run.ID(), step)}
 		}
 	}
 	return nil
@@ -212,6 +218,15 @@ func (s *plans) CancelPlanRun(ctx context.Context, r *adminv1.CancelPlanRunReque
 
 // ResumePlanRun goes on after an error.
 func (s *plans) ResumePlanRun(ctx context.Context, r *adminv1.ResumePlanRunRequest) (*adminv1.ResumePlanRunResponse, error) {
+	if r.GetSkip() != "" {
+		run, err := s.run(r.GetId())
+		if err == nil {
+			err = mayAnswer(ctx, &run, r.GetSkip(), true)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
 	run, err := s.tell(ctx, r.GetId(), catalog.AdvanceRun{Event: catalog.EventResume, Step: catalog.RunStep{Key: r.GetSkip()}})
 	return &adminv1.ResumePlanRunResponse{Run: run}, err
 }
@@ -223,7 +238,7 @@ func (s *plans) CleanupPlanRun(ctx context.Context, r *adminv1.CleanupPlanRunReq
 }
 
 // planRun describes a run with its steps.
-func (s *plans) planRun(r *catalog.Run) *adminv1.PlanRun {
+func (s *plans) planRun(ctx context.Context, r *catalog.Run) *adminv1.PlanRun {
 	out := &adminv1.PlanRun{Id: r.ID(), Plan: r.Plan, Version: r.Version, Kind: r.Kind.String(), Direction: r.Direction.String(), State: r.State.String(),
 		Point: r.Point, By: r.By, Started: admin.FromNanos(r.Started), Ended: admin.FromNanos(r.Ended), Node: string(r.Holder), Term: r.Term,
 		Next: plan.Next(r), Over: !r.Open()}
@@ -240,6 +255,7 @@ func (s *plans) planRun(r *catalog.Run) *adminv1.PlanRun {
 			Started: admin.FromNanos(st.Started), Ended: admin.FromNanos(st.Ended), By: st.By, Error: st.Error,
 			Output: strings.ToValidUTF8(string(st.Output), "?"), OutputBytes: st.Bytes, OutputSha256: hex.EncodeToString(st.Digest)}
 		info.Hint, info.Warnings = plan.SplitHint(st.Hint)
+		hideOutput(ctx, step, info)
 		if step.Action != nil {
 			info.Question = step.Action.Confirm
 		}

@@ -2,10 +2,12 @@ package service
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
@@ -133,4 +135,28 @@ func (s *scripts) checkScripts(names []string) []error {
 		}
 	}
 	return out
+}
+
+// askScripts bounds the question to one node.
+const askScripts = 10 * time.Second
+
+// askAbout returns what is wrong with each of the scripts on a node or host.
+func (s *scripts) askAbout(ctx context.Context, p *peers, node redoubt.NodeID, names []string) ([]error, error) {
+	if node == redoubt.NodeID(s.node.Name) {
+		return s.checkScripts(names), nil
+	}
+	r, err := callDaemon(ctx, p, node, askScripts, client.CheckPlanScripts, &adminv1.CheckPlanScriptsRequest{Scripts: names})
+	if err != nil {
+		return nil, err
+	}
+	if len(r.Errors) != len(names) || len(r.Hints) != len(names) {
+		return nil, &redoubt.Error{Op: "check the scripts on", Object: string(node), Err: redoubt.ErrVersion}
+	}
+	out := make([]error, len(names))
+	for i, msg := range r.Errors {
+		if msg != "" {
+			out[i] = &redoubt.Error{Op: "use script", Object: names[i], Err: errors.New(msg), Hint: r.Hints[i]}
+		}
+	}
+	return out, nil
 }

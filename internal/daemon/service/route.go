@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"path"
 	"time"
 
@@ -153,7 +154,11 @@ func (r *router) destination(ctx context.Context, to calls.Destination, request 
 	group := redoubt.GroupID(groupOf(request))
 	switch to {
 	case calls.ToNamedNode:
-		return r.peers.node(ctx, redoubt.NodeID(request.(interface{ GetNode() string }).GetNode()))
+		name := request.(interface{ GetNode() string }).GetNode()
+		if r.target != nil && name != r.peers.self && r.target.wasRemoved(name) {
+			return nil, &redoubt.Error{Op: "use node", Object: name, Err: fmt.Errorf("the node was removed from the site: %w", redoubt.ErrNotFound), Hint: "run `redoubt node list` to see the nodes"}
+		}
+		return r.peers.node(ctx, redoubt.NodeID(name))
 	case calls.ToNamedHost:
 		return r.namedHost(ctx, request.(proto.Message))
 	case calls.ToWriter:

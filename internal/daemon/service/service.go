@@ -163,10 +163,11 @@ func New(n Node, src Source, t *Target) *Service {
 	here := &secondary{node: n, target: t, held: newHeldRequests(t)}
 	h := &assessor{secondary: here, source: src, peers: p, reach: reachability{node: n, peers: p}}
 	h.reported = reporting.NewBoard(h.catalogGroup)
+	h.planHealth = &planHealth{target: t, parsed: map[string]parsedPlan{}, scripts: map[plan.ScriptAt]error{}}
 	b := &branches{roles: both}
+	recovery := &plans{node: n, target: t, peers: p, scripts: &scripts{node: n}, state: h.planHealth}
 	marks := newHostBookmarks(both)
 	ts := &tests{secondary: here, branches: b, router: r}
-	sc := &scripts{node: n}
 	ps := &points{target: t, tests: ts, files: newFiles(t, n.Logger)}
 	rs := &relays{name: n.Name, relay: n.Relay, board: report.NewBoard(time.Now)}
 	st := &status{node: n, primary: &primary{node: n, source: src}, secondary: here, peers: p, health: h, relays: rs, alerts: &alerts{target: t, log: n.Logger}}
@@ -197,10 +198,10 @@ func New(n Node, src Source, t *Target) *Service {
 		links:       &links{both},
 		relays:      rs,
 		comparisons: &comparisons{roles: both, roots: rootJobs{by: map[redoubt.GroupID]*rootJob{}}},
-		nodes:       &nodes{here},
+		nodes:       &nodes{secondary: here, plans: recovery},
 		enrolment:   &enrolment{t},
-		plans:       &plans{node: n, target: t, peers: p, scripts: sc},
-		scripts:     sc,
+		plans:       recovery,
+		scripts:     recovery.scripts,
 		router:      r,
 		rollbacks:   rollbacks{running: map[string]*rollback{}},
 

@@ -52,6 +52,9 @@ func (s *siteSettings) GetSiteSettings(ctx context.Context, _ *adminv1.GetSiteSe
 	if err != nil {
 		return nil, err
 	}
+	for i, text := range settings.Plans {
+		settings.Plans[i] = planTextFor(ctx, text)
+	}
 	peer, _ := admin.PeerFrom(ctx)
 	out := &adminv1.GetSiteSettingsResponse{CallerRole: string(peer.Role), Pending: pending}
 	if out.Channels, err = alert.ExportRedacted(s.target.Node.Catalog()); err != nil {

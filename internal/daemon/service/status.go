@@ -62,7 +62,8 @@ func (s *status) describe(r *adminv1.GetStatusRequest, addReverse func([]*adminv
 		g.Health = s.health.shownHealth(g, out.Relays, out.Node.Health)
 	}
 	// The groups do not inherit the reasons that follow.
-	more, others := s.health.siteUnreachable(out.Groups), s.otherDaemons()
+	more := slices.Concat(s.health.siteUnreachable(out.Groups), s.health.planHealth.ofPlans(), s.health.planHealth.ofChecks())
+	others := s.otherDaemons()
 	for _, object := range slices.Sorted(maps.Keys(others)) {
 		more = append(more, others[object]...)
 	}

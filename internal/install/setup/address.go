@@ -128,15 +128,20 @@ func (m *Member) changeAddress(cred *pki.Credentials) error {
 	if err != nil {
 		return err
 	}
+	if err := cred.Install(cred.Trust(), cert); err != nil {
+		return err
+	}
+	return m.rewriteConfig(m.newConfig)
+}
+
+// rewriteConfig replaces the content of the configuration file, and keeps its owner and mode.
+func (m *Member) rewriteConfig(text []byte) error {
 	path, err := filepath.EvalSymlinks(m.ConfigPath)
 	var old syscall.Stat_t
 	if err := errors.Join(err, syscall.Stat(path, &old)); err != nil {
 		return err
 	}
-	if err := cred.Install(cred.Trust(), cert); err != nil {
-		return err
-	}
-	if err := vfs.WriteOutput(path, m.newConfig, 0o600, true); err != nil {
+	if err := vfs.WriteOutput(path, text, 0o600, true); err != nil {
 		return err
 	}
 	return errors.Join(os.Chown(path, int(old.Uid), int(old.Gid)), os.Chmod(path, os.FileMode(old.Mode).Perm()))

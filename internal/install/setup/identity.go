@@ -100,6 +100,11 @@ func (m *Member) Join(ctx context.Context, token enrol.Token, replace bool, wait
 	}
 	m.Changed = m.Changed || !before.Equal(cred.Certificate().Leaf)
 	m.Name, m.nodes = name, cred.Trust().Nodes
+	if replace && m.configured {
+		if err := m.dropDeadTargets(ctx, cred); err != nil { // The daemon also uses the addresses in its identity.
+			m.Warnings = append(m.Warnings, fmt.Sprintf("%s keeps the addresses of former nodes, which does no harm: %v", m.ConfigPath, err))
+		}
+	}
 	if m.Role == pki.RoleClient {
 		return pki.LinkForNBD(m.Identity)
 	}

@@ -41,7 +41,7 @@ type Member struct {
 	AllowRemoteProtect bool // the configuration keys source.allow_remote_protect and libvirt.allow_remote_protect
 	AllowRemoteServer  bool // the key source.allow_remote_server
 
-	Warnings []string // set by Prepare
+	Warnings []string // added by Prepare and Join
 
 	// RecoveryKey is that of a site that CreateSite has just created. It is stored nowhere.
 	RecoveryKey *secret.Identity

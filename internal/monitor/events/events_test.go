@@ -82,6 +82,21 @@ func (s *site) fill(t testing.TB, n, batch int, keep bound, text string) *site {
 	return s
 }
 
+func TestAPersonsEventsIncludeTheirRuns(t *testing.T) {
+	s := newSite()
+	docs, err := load(s.Catalog()).append([]Event{
+		{Time: epoch, Node: "t1", Kind: KindJob, Object: "group/g", Person: ForRun("shop/1", "operator/ann@example.org")},
+		{Time: epoch, Node: "t1", Kind: KindJob, Object: "group/g", Person: ForRun("shop/2", "uid 0")},
+	}, siteBound)
+	must(t, err)
+	s.put(t, docs...)
+	for person, want := range map[string]int{"ann@example.org": 1, "operator/ann@example.org": 1, "root": 1, "bob": 0} {
+		if got := Read(s.Catalog(), Query{Person: person}).Events; len(got) != want {
+			t.Errorf("%s has %d events, want %d", person, len(got), want)
+		}
+	}
+}
+
 func TestQueriesAgreeWithAScan(t *testing.T) {
 	s := newSite().fill(t, 2500, 7, siteBound, "bad \xff byte")
 	all := slices.Collect(All(s.Catalog(), Query{}))

@@ -41,3 +41,17 @@ func actor(person, node string) string {
 func isLocalName(name string) bool {
 	return strings.HasPrefix(name+" ", "root ") || strings.HasPrefix(name, "local user ")
 }
+
+// startedBy separates the two parts of ForRun. Events and the catalog store it, so it must not change.
+const startedBy = ", started by "
+
+// ForRun returns the Person of what a run of a plan does for the person who started it.
+func ForRun(run, person string) string { return "run " + run + startedBy + person }
+
+// personBehind returns who started the run, if person is a result of ForRun, and otherwise person.
+func personBehind(person string) string {
+	if run, starter, ok := strings.Cut(person, startedBy); ok && strings.HasPrefix(run, "run ") {
+		return starter
+	}
+	return person
+}

@@ -30,7 +30,7 @@ type Query struct {
 	Since, Until time.Time // Since is inclusive and Until exclusive; zero is no limit
 	Kinds        []string  // any of them; empty: all
 	Object       string    // TYPE/NAME, or NAME of any type
-	Person       string    // ROLE/NAME, NAME of any role, or a local user as Sentence names them
+	Person       string    // ROLE/NAME, NAME of any role, or a local user as Sentence names them; includes their runs of plans
 	Outcome      string
 }
 
@@ -171,7 +171,9 @@ func (q *Query) searchKeys() (sets [][]uint32) {
 		sets = append(sets, kinds)
 	}
 	if q.Person != "" && !isLocalName(q.Person) {
-		sets = append(sets, []uint32{searchKey("person", objectName(q.Person)), searchKey("person", q.Person)})
+		sets = append(sets, []uint32{searchKey("person", objectName(q.Person)), searchKey("person", q.Person),
+			// The keys do not name the person behind a plan's run, which causes events of these kinds.
+			searchKey("kind", KindJob), searchKey("kind", KindAction), searchKey("kind", KindVCenter)})
 	}
 	if q.Outcome != "" {
 		sets = append(sets, []uint32{searchKey("outcome", q.Outcome)})
@@ -199,8 +201,9 @@ func (q *Query) matches(e Event) bool {
 	case len(q.Kinds) > 0 && !slices.Contains(q.Kinds, e.Kind), q.Outcome != "" && q.Outcome != e.Outcome:
 		return false
 	}
-	shown := isLocalName(q.Person) && strings.HasPrefix(actor(e.Person, e.Node)+" on ", q.Person+" on ")
-	return named(q.Object, e.Object) && (shown || named(q.Person, e.Person))
+	person := personBehind(e.Person)
+	shown := isLocalName(q.Person) && strings.HasPrefix(actor(person, e.Node)+" on ", q.Person+" on ")
+	return named(q.Object, e.Object) && (shown || q.Person == e.Person || named(q.Person, person))
 }
 
 // waitPause keeps a waiter from waking for every change of a busy catalog.

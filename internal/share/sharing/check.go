@@ -162,3 +162,19 @@ func (s *Site) CheckProduction(ctx context.Context, g catalog.Group) (disks []st
 	}
 	return disks, err
 }
+
+// WithPortalOn returns the shared disks, as GROUP/DISK, that have an address of their own for a node.
+func (s *Site) WithPortalOn(node string) (disks []string) {
+	for _, g := range s.node.Catalog().Groups() {
+		for _, d := range g.Disks {
+			hasPortal := func(test bool) bool {
+				x := s.settings(g, test).find(d.ID, test)
+				return x != nil && x.Portals[node].IsValid()
+			}
+			if hasPortal(false) || hasPortal(true) {
+				disks = append(disks, string(g.ID)+"/"+d.Name)
+			}
+		}
+	}
+	return disks
+}

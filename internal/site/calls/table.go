@@ -210,7 +210,7 @@ var table = map[string]Call{
 	"ValidatePlan":     {By: node, Op: "validate plan"},
 	"ListPlans":        {By: node, Op: "list plans"},
 	"GetPlan":          {By: node, Op: "show plan"},
-	"DeletePlan":       {By: node, Op: "delete plan", Loss: Assessed, Safeguard: Harmless, Object: "plan", Command: "plan remove"}, // The event log keeps the text.
+	"DeletePlan":       {By: node, Op: "delete plan", Loss: Assessed, Safeguard: Harmless, Object: "plan", Command: "plan remove"}, // The event log keeps the text, apart from the arguments of scripts.
 	"PredictPlan":      {By: node, Op: "preview plan"},
 	"StartPlan":        {By: node, Op: "start plan", Loss: Assessed, Safeguard: PartOfFailover, Urgent: true, Object: "plan", Command: "plan run"},
 	"GetPlanRun":       {By: node, Op: "show run"},

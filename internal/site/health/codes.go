@@ -373,6 +373,12 @@ var (
 	NoFailoverRoom = define("failover-room", Warning, "docs/plan/sizing.md",
 		"a failover of all groups would not fit: {shortage}",
 		"give the nodes more space or memory, or add a node (redoubt node add)")
+	PlanOutdated = define("plan-outdated", Warning, "docs/guides/recovery-plans.md",
+		"recovery plan {plan} names something that the site lacks: {problem}",
+		"add what is missing, or correct the plan and store it with redoubt plan put FILE; redoubt plan show {plan} prints it")
+	CheckScriptMissing = define("check-script", Warning, "docs/guides/test-failovers.md",
+		"node {node} cannot run the recovery check {script}, which a policy schedules for group {group}: {error}",
+		"install the script in the directory target.checks.scripts of {node}, or remove the check from the policy")
 	ScrubLate = define("scrub-late", Warning, "docs/guides/nodes.md",
 		"node {node} has not finished checking its data for corruption after {time}",
 		"see redoubt node scrub {node}; if target.scrub.rate is set, raise or remove it")
@@ -490,7 +496,7 @@ var (
 var (
 	RelaySilent = define("relay-away", Warning, "docs/guides/relays.md",
 		"relay {relay} has not reported since {time}",
-		"check that the relay is running and reachable; if it is permanently gone, remove it from source.targets")
+		"check that the relay is running and reachable; if it is permanently gone, replace it in source.targets by another relay or a node")
 	RelayUnusable = RelaySilent.variant(Warning,
 		"relay {relay} cannot be used: {error}",
 		RelaySilent.hint)

@@ -165,7 +165,14 @@ function Form({ of: { item, fix }, kind, warn }: FormProps) {
     case "archive":
       return link("Set up archive", "#/site/archive?form=archive");
     case "archive started":
-      return <ArchiveNow kind={kind} />;
+      return (
+        <>
+          <ArchiveNow kind={kind} />
+          <a class="button" href="#/site/policies">
+            Policies
+          </a>
+        </>
+      );
   }
   return <Hint text={sentence(fix)} />;
 }

@@ -7,7 +7,7 @@ import { useLoad } from "../../load";
 import { href } from "../../router";
 import { may } from "../../session";
 import { Card, Heading, Table } from "../../ui/layout";
-import { Answer } from "../../ui/notice";
+import { Answer, Badge } from "../../ui/notice";
 import { Ago } from "../../ui/time";
 import { runAddress, runKind, RunState } from "./run";
 
@@ -41,6 +41,11 @@ export function Plans() {
                       {plan.name}
                     </a>
                     <small>{plan.description}</small>
+                    {plan.problems.map((problem) => (
+                      <small key={problem}>
+                        <Badge tone="warn">Outdated</Badge> {problem}
+                      </small>
+                    ))}
                   </>
                 ),
                 Size: (plan) => plural(plan.groups.length, "group"),
