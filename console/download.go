@@ -20,7 +20,7 @@ import (
 // downloadPatience is how long a browser may take no data: it keeps a point open meanwhile.
 const downloadPatience = 10 * time.Minute
 
-// downloads serves a disk, a file or a directory of a recovery point as an attachment.
+// downloads serves the event log, and a disk, a file or a directory of a recovery point, as an attachment.
 func downloads(c *admin.Client) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/download/disk", func(w http.ResponseWriter, r *http.Request) {
@@ -48,6 +48,10 @@ func downloads(c *admin.Client) http.Handler {
 		a := &attachment{w: w}
 		sink := filetree.NewTar(archiveBody{a, downloadName(dir) + ".tar"}, path.Base(dir))
 		a.end(r, c.CopyTree(r.Context(), &adminv1.ReadTreeRequest{Group: r.FormValue("group"), Point: r.FormValue("at"), Path: []byte(dir), Extents: true}, 0, sink))
+	})
+	mux.HandleFunc("/download/events", func(w http.ResponseWriter, r *http.Request) {
+		a := &attachment{w: w}
+		a.end(r, sendEvents(r.Context(), archiveBody{a, "redoubt-events.csv"}, c, r.FormValue("filter")))
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet { // HEAD would read everything for nothing

@@ -3,12 +3,8 @@ package console
 import (
 	"cmp"
 	"encoding/json"
-	"fmt"
 	"net/http"
-	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
@@ -17,7 +13,6 @@ import (
 const (
 	defaultInvitation = 15 * time.Minute
 	maxInvitation     = 7 * 24 * time.Hour
-	maxName           = 100 // bytes
 )
 
 // Person is who uses the console.
@@ -30,26 +25,25 @@ type Person struct {
 func (p Person) String() string { return string(p.Role) + "/" + p.Name }
 
 func (p Person) check() error {
-	unprintable := func(r rune) bool { return !unicode.IsPrint(r) || r == utf8.RuneError }
-	plainText := p.Name == strings.TrimSpace(p.Name) && !strings.ContainsFunc(p.Name, unprintable)
-	switch {
-	case p.Role != pki.RoleViewer && p.Role != pki.RoleKeeper && p.Role != pki.RoleOperator:
+	if !p.Role.IsPerson() {
 		return &redoubt.Error{Op: "check role", Object: string(p.Role), Err: redoubt.ErrInvalid, Hint: "the role must be viewer, keeper (a viewer who can also lock recovery points against deletion) or operator"}
-	case p.Name == "" || len(p.Name) > maxName || !plainText:
-		return &redoubt.Error{Op: "check name", Object: fmt.Sprintf("%.40q", p.Name), Err: redoubt.ErrInvalid,
-			Hint: fmt.Sprintf("a name must have 1 to %d bytes of printable characters, and must not begin or end with a space", maxName)}
 	}
-	return nil
+	return pki.CheckPersonName(p.Name)
+}
+
+// CheckInvitation returns the error that Invite would return for these arguments.
+func CheckInvitation(who Person, life time.Duration) error {
+	if life < 0 || life > maxInvitation {
+		return &redoubt.Error{Op: "create a sign-in link that is valid for", Object: life.String(), Err: redoubt.ErrInvalid, Hint: "a sign-in link can be valid for at most 7 days"}
+	}
+	return who.check()
 }
 
 // Invite returns a link that signs who in once, within life: up to a week, 15 minutes if it is
 // 0. by is who asks for it. The secret is in the link's fragment, which reaches no server's log.
 func (s *Server) Invite(who Person, by string, life time.Duration) (link string, expires time.Time, err error) {
-	if err := who.check(); err != nil {
+	if err := CheckInvitation(who, life); err != nil {
 		return "", expires, err
-	}
-	if life < 0 || life > maxInvitation {
-		return "", expires, &redoubt.Error{Op: "create a sign-in link that is valid for", Object: life.String(), Err: redoubt.ErrInvalid, Hint: "a sign-in link can be valid for at most 7 days"}
 	}
 	p := pass{Person: who, By: by}
 	secret, err := s.passes.issue(&p, cmp.Or(life, defaultInvitation))

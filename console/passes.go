@@ -27,6 +27,7 @@ type pass struct {
 	By      string    `json:"by"`                // who vouches for the person: an operator, or the identity provider
 	Keys    string    `json:"keys,omitempty"`    // see passes.keys
 	Browser string    `json:"browser,omitempty"` // that a session is bound to; empty: an invitation
+	Address string    `json:"address,omitempty"` // from which the session began
 	Issued  time.Time `json:"issued"`
 	Expires time.Time `json:"expires"`
 }
@@ -53,6 +54,7 @@ func digest(s string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(s))
 
 // issue makes p valid for life, and returns its secret.
 func (all *passes) issue(p *pass, life time.Duration) (secret string, err error) {
+	p.Name = pki.FoldName(p.Name)
 	if p.Keys, err = all.keys(*p); err != nil {
 		return "", err
 	}
@@ -97,7 +99,7 @@ func (all *passes) keys(p pass) (keys string, err error) {
 	for _, who := range []string{p.Person.String(), p.By} {
 		key, revoked := trust.Revoked[who]
 		if revoked && key == "" {
-			return "", denied("sign in", "access for "+who+" has been revoked", "see redoubt host list, and docs/guides/certificates.md")
+			return "", denied("sign in", "access for "+who+" has been revoked", "root on a node can lift the revocation by inviting that person with `redoubt console invite`")
 		}
 		keys += string(key)
 	}
@@ -144,15 +146,32 @@ func (all *passes) take(secret string) (pass, bool) {
 	return p, ok && all.valid(p)
 }
 
-// endAll ends the passes of a name, and counts them.
-func (all *passes) endAll(name string) (ended int) {
+// idOf returns the public name of the pass with this digest.
+func idOf(digest string) string { return redoubt.Clip(digest, 12) }
+
+// list returns the valid passes by their IDs.
+func (all *passes) list() map[string]pass {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	maps.DeleteFunc(all.by, func(_ string, p pass) bool {
-		if p.Name == name && all.valid(p) {
+	valid := map[string]pass{}
+	for key, p := range all.by {
+		if all.valid(p) {
+			valid[idOf(key)] = p
+		}
+	}
+	return valid
+}
+
+// end ends the passes that match, and counts those that were valid.
+func (all *passes) end(match func(id string, p pass) bool) (ended int) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	maps.DeleteFunc(all.by, func(key string, p pass) bool {
+		matches := match(idOf(key), p)
+		if matches && all.valid(p) {
 			ended++
 		}
-		return p.Name == name
+		return matches
 	})
 	all.save()
 	return ended

@@ -8,11 +8,11 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -58,7 +58,10 @@ func (all *passes) load() {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		all.log.Warn("cannot read the console's sessions and sign-in links; all users must sign in again", "file", all.file, "err", err)
 	}
-	maps.Copy(all.by, by)
+	for key, p := range by {
+		p.Name = pki.FoldName(p.Name) // Earlier versions kept the case of e-mail addresses.
+		all.by[key] = p
+	}
 }
 
 // save does not fail, because a full disk must not lock people out. It removes a file that it

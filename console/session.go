@@ -3,12 +3,18 @@ package console
 import (
 	"context"
 	"encoding/json"
+	"net"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
@@ -24,7 +30,9 @@ type Access struct {
 // signIn begins a session in the browser of r, in place of the one that it has.
 func (s *Server) signIn(w http.ResponseWriter, r *http.Request, who Person, by string) (pass, error) {
 	session := pass{Person: who, By: by, Browser: s.browser(r)}
+	session.Address, _, _ = net.SplitHostPort(r.RemoteAddr)
 	secret, err := s.passes.issue(&session, time.Duration(s.o.Session))
+	who = session.Person // Its name is folded now.
 	s.o.Audit(Access{Person: who, By: by, From: r.RemoteAddr, Err: err})
 	if err != nil {
 		return pass{}, err
@@ -36,6 +44,10 @@ func (s *Server) signIn(w http.ResponseWriter, r *http.Request, who Person, by s
 }
 
 func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
+	if session, ok := s.session(r); ok && showsAnother(r, session.Person) {
+		s.refuseStalePage(w, session.Person)
+		return
+	}
 	if session, ok := s.passes.take(s.cookie(r, sessionCookie)); ok {
 		s.o.Logger.Info("signed out of the console", "person", session.Person.String())
 		s.o.Audit(Access{SignOut: true, Person: session.Person, From: r.RemoteAddr})
@@ -44,8 +56,31 @@ func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// SignOut ends the sessions and unused links of a name, and returns how many there were.
-func (s *Server) SignOut(name string) int { return s.passes.endAll(name) }
+// Sessions returns the sessions and unused links, in no order and without their node.
+func (s *Server) Sessions() (list []*adminv1.ConsoleSession) {
+	for id, p := range s.passes.list() {
+		list = append(list, &adminv1.ConsoleSession{Id: id, Name: p.Name, Role: string(p.Role), Link: p.Browser == "", By: p.By, Address: p.Address,
+			Issued: timestamppb.New(p.Issued), Expires: timestamppb.New(p.Expires)})
+	}
+	return list
+}
+
+// A Selection chooses among sessions and links.
+type Selection struct {
+	Who pki.Identity // an empty role stands for all roles
+	ID  string       // empty: all of that person
+}
+
+// Has reports whether the selection includes a session or link.
+func (q Selection) Has(id string, p Person) bool {
+	samePerson := p.Name == q.Who.Name && (q.Who.Role == "" || q.Who.Role == p.Role)
+	return samePerson && (q.ID == "" || q.ID == id)
+}
+
+// SignOut ends sessions and unused links, and returns how many there were.
+func (s *Server) SignOut(q Selection) int {
+	return s.passes.end(func(id string, p pass) bool { return q.Has(id, p.Person) })
+}
 
 // MaySignIn reports whether a person may be a user of this console: they have a session or a link,
 // or an identity provider decides the names.
@@ -73,6 +108,10 @@ func (s *Server) signedIn(next http.Handler) http.Handler {
 			s.unauthenticated(w, refusal{Message: "You are not signed in.", Hint: "Sign in at " + s.origin.String() + "."})
 			return
 		}
+		if showsAnother(r, session.Person) {
+			s.refuseStalePage(w, session.Person)
+			return
+		}
 		ctx, cancel := context.WithCancel(admin.WithPeer(r.Context(), admin.Peer{Role: session.Role, Name: session.Name}))
 		defer cancel()
 		if isStream(r) {
@@ -80,6 +119,22 @@ func (s *Server) signedIn(next http.Handler) http.Handler {
 		}
 		next.ServeHTTP(w, r.WithContext(ctx))
 	})
+}
+
+// showsAnother reports whether a request comes from a page that shows another person than who. All tabs
+// of a browser share one cookie, so a sign-in in one of them changes the person behind the others. The
+// page therefore names whom it shows, in a header or, for a link, in the address. A script need not.
+func showsAnother(r *http.Request, who Person) bool {
+	shown := r.URL.Query().Get("as")
+	if header := r.Header.Get("Redoubt-Person"); header != "" {
+		shown, _ = url.PathUnescape(header)
+		return shown != who.String()
+	}
+	return shown != "" && shown != who.String()
+}
+
+func (s *Server) refuseStalePage(w http.ResponseWriter, now Person) {
+	s.unauthenticated(w, refusal{Message: "Nothing was done, because " + now.Name + " has signed in in another tab of this browser.", Hint: "Reload the page."})
 }
 
 func isStream(r *http.Request) bool {

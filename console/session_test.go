@@ -68,7 +68,7 @@ func TestWhatEndsASessionAndItsStream(t *testing.T) {
 	}
 	for name, end := range map[string]func(visitor){
 		"sign-out":         func(v visitor) { v.want(204, "DELETE /session", "") },
-		"the command":      func(v visitor) { v.server.Load().SignOut("alice") },
+		"the command":      func(v visitor) { v.server.Load().SignOut(Selection{Who: pki.ParsePerson("alice")}) },
 		"another sign-in":  func(v visitor) { v.want(200, "POST /session", v.invite(alice)) },
 		"its time":         func(v visitor) { v.ahead.Store(int64(config.DefaultSession)) },
 		"a clock set back": func(v visitor) { v.ahead.Store(int64(-24 * time.Hour)) },
@@ -98,6 +98,44 @@ func TestWhatEndsASessionAndItsStream(t *testing.T) {
 			v.visitor().want(401, "POST "+rpcPath+"GetStatus", "{}", cookie)
 		})
 	}
+}
+
+func TestSessionsAreListedAndEnded(t *testing.T) {
+	b := newBed(t)
+	s := b.server.Load()
+	operator, viewer := b.signedIn(Person{"Ann@Example.org", pki.RoleOperator}), b.signedIn(Person{"ann@example.org", pki.RoleViewer})
+	b.invite(Person{"ann@example.org", pki.RoleOperator})
+	var link string
+	for _, session := range s.Sessions() {
+		if session.Link {
+			link = session.Id
+		} else if session.Name != "ann@example.org" || session.Address != "127.0.0.1" {
+			t.Errorf("listed %v", session)
+		}
+	}
+	end := func(who, id string, want int) {
+		t.Helper()
+		if n := s.SignOut(Selection{pki.ParsePerson(who), id}); n != want {
+			t.Errorf("%s %s: ended %d, want %d", who, id, n, want)
+		}
+	}
+	end("bob", link, 0) // The safeguards go by the name.
+	end("ann@example.org", link, 1)
+	operator.want(200, "GET /session", "")
+	end("operator/ANN@example.org", "", 1)
+	operator.want(401, "GET /session", "")
+	viewer.want(200, "GET /session", "")
+}
+
+func TestPageCannotActUnderANameThatItDoesNotShow(t *testing.T) {
+	v := newBed(t).signedIn(alice)
+	const firstTab, secondTab = "Redoubt-Person: operator%2Falice", "Redoubt-Person: operator%2FZo%C3%AB%20Ng"
+	v.want(200, "POST "+rpcPath+"GetStatus", "{}", firstTab)
+	v.want(200, "POST /session", v.invite(Person{"Zoë Ng", pki.RoleOperator}))
+	v.want(401, "POST "+rpcPath+"GetStatus", "{}", firstTab)
+	v.want(401, "DELETE /session", "", firstTab)
+	v.want(401, "GET /download/events?as=operator/alice", "")
+	v.want(200, "POST "+rpcPath+"GetStatus", "{}", secondTab)
 }
 
 func TestSessionIsBound(t *testing.T) {
@@ -165,7 +203,7 @@ func TestOnePersonCannotCrowdOthersOut(t *testing.T) {
 		b.invite(Person{"bob", pki.RoleViewer})
 		b.invite(Person{alice.Name, pki.RoleViewer})
 	}
-	if n := b.server.Load().SignOut("bob"); n != maxPerName {
+	if n := b.server.Load().SignOut(Selection{Who: pki.ParsePerson("bob")}); n != maxPerName {
 		t.Errorf("bob had %d links", n)
 	}
 	v.want(200, "GET /session", "")

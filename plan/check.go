@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/hook"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
@@ -30,9 +30,7 @@ func (k *checker) optionalName(key, what, s string) {
 
 // person accepts the names under which people sign in, such as e-mail addresses.
 func (k *checker) person(key, name string) {
-	unusable := func(r rune) bool { return !unicode.IsPrint(r) || r == '/' }
-	plainText := name == strings.TrimSpace(name) && !strings.ContainsFunc(name, unusable)
-	if name == "" || len(name) > maxPerson || !plainText {
+	if pki.CheckPersonName(name) != nil || strings.Contains(name, "/") {
 		k.Add(key, fmt.Sprintf("%.40q is not a valid name", name), "write the name or e-mail address with which the operator signs in, without a role")
 	}
 }

@@ -63,7 +63,6 @@ const (
 	formatVersion = 1
 	maxStages     = 32
 	maxArgs       = 32
-	maxPerson     = 100  // bytes of an operator's name
 	maxText       = 4096 // bytes of a description, a question or an argument
 
 	// scriptTimeout is the time limit of a script that names none.

@@ -18,6 +18,16 @@ import (
 // It changes nothing but cfg, in which it notes for Add what the secondary has. fresh
 // says that the host has nothing of such a group; else Add goes on with what it has.
 func (h *Host) Vet(ctx context.Context, cfg *GroupConfig) (fresh bool, err error) {
+	return h.vet(ctx, cfg, false)
+}
+
+// VetAgain is Vet for a group that the secondary site is about to protect again.
+func (h *Host) VetAgain(ctx context.Context, cfg GroupConfig) error {
+	_, err := h.vet(ctx, &cfg, true)
+	return err
+}
+
+func (h *Host) vet(ctx context.Context, cfg *GroupConfig, again bool) (fresh bool, err error) {
 	if err := h.cfg.Check(*cfg); err != nil {
 		return false, err
 	}
@@ -32,7 +42,7 @@ func (h *Host) Vet(ctx context.Context, cfg *GroupConfig) (fresh bool, err error
 	if !vacant(g.journalDir()) {
 		return false, &redoubt.Error{Op: "create a journal in", Object: g.journalDir(), Err: redoubt.ErrExists, Hint: "journal.dir of a new group must be an empty directory, or not exist yet"}
 	}
-	cfg.earlier, err = g.contact.vetName(ctx)
+	cfg.earlier, err = g.contact.vetName(ctx, again)
 	return true, err
 }
 
@@ -63,7 +73,8 @@ func vacant(dir string) bool {
 // that is protected there is no obstacle: so a host that was lost gets it back, with the same
 // disks. earlier is what the secondary says of it. An adoption fails without that answer: the
 // disks would be numbered in the order of the configuration, and the secondary would refuse them.
-func (c *contact) vetName(ctx context.Context) (earlier *ship.Welcome, err error) {
+// With again, an unprotected group counts as protected.
+func (c *contact) vetName(ctx context.Context, again bool) (earlier *ship.Welcome, err error) {
 	name := string(c.cfg.Name)
 	var answer atomic.Pointer[ship.Welcome]
 	err = c.anyTarget(ctx, ship.Hello{Group: c.cfg.Name, Source: c.host.Name}, func(_ string, w ship.Welcome) error {
@@ -71,7 +82,7 @@ func (c *contact) vetName(ctx context.Context) (earlier *ship.Welcome, err error
 		return nil
 	})
 	switch w := answer.Load(); {
-	case err == nil && w.State == stateUnprotected:
+	case err == nil && w.State == stateUnprotected && !again:
 		return nil, &redoubt.Error{Op: "create group", Object: name, Err: fmt.Errorf("the secondary site still has an earlier group of that name: %w", redoubt.ErrExists),
 			Hint: fmt.Sprintf("choose another name (redoubt protect --group NAME). To reuse the earlier group's disks and recovery points instead, run redoubt group protect %[1]s at the secondary site, repeat this command, then run redoubt resync %[1]s at the secondary site. "+
 				"To delete the earlier group and its recovery points, run at the secondary site: redoubt group unprotect %[1]s --delete-points, then redoubt group forget %[1]s. "+

@@ -196,6 +196,13 @@ func TestSafeguardsDoNotLockTheOwnerOut(t *testing.T) {
 		b.requestsEnd(t1, want)
 	}
 	ok(as("alice", "retention", "set", groupName, "every=10m,1h=1d"))
+	b.failsWith("appointed over the network")(as("alice", "approve", pending(), "--skip-delay"))
+	ok(root("request", "cancel", "--all"))
+	ok(root("safeguards", "set", "--approvers", "alice,bob")) // Root vouches for them.
+	ok(as("alice", "approve", pending()))
+	ok(as("bob", "approve", pending()))
+	b.requestsEnd(t1, "SetSafeguards done")
+	ok(as("alice", "retention", "set", groupName, "every=10m,1h=1d"))
 	skip("SetRetention done")
 	ok(as("alice", "group", "unprotect", groupName, "--delete-points"))
 	ok(root("retention", "lock", groupName, "1d"))

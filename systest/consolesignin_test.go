@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -16,6 +17,7 @@ import (
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
+	"github.com/redoubt-dr/redoubt/demo/site"
 )
 
 // oneAgent keeps the RPC's library from sending another User-Agent than that of the sign-in.
@@ -92,10 +94,64 @@ func TestConsoleOfATeam(t *testing.T) {
 	b.must(os.Remove(filepath.Join(web, "node.key"))) // as in the middle of a renewal
 	_, err = session.GetStatus(b.ctx, &adminv1.GetStatusRequest{})
 	b.must(err)
-	b.must(b.site.Call(b.ctx, n, nil, "console", "sign-out", "ann"))
+	b.failsWith("ended: 1; others may be left")("", b.site.Call(b.ctx, n, nil, "console", "sign-out", "ann"))
 	if _, err := session.GetStatus(b.ctx, &adminv1.GetStatusRequest{}); err == nil || !strings.Contains(err.Error(), "not signed in") {
 		t.Fatalf("after the sign-out: %v", err)
 	}
+}
+
+func TestApproversSignInAgain(t *testing.T) {
+	b := bareBed(t)
+	t1, t2 := b.site.Targets[0], b.site.Targets[1]
+	b.enrol(t1, "site", "init")
+	b.enrol(t2, "join", b.token(t1, "--role", "target", "--name", t2.Name))
+	for _, n := range []*site.Node{t1, t2} {
+		var err error
+		n.Console, err = b.site.NewAddr()
+		b.must(errors.Join(err, n.Stop(patience)))
+		text, err := os.ReadFile(n.Config())
+		b.must(errors.Join(err, os.WriteFile(n.Config(), fmt.Appendf(text, "console: {listen: %q}\n", n.Console), 0o600), n.Start()))
+		b.until(func() bool { return b.site.Call(b.ctx, n, nil, "safeguards", "show") == nil })
+	}
+	root := func(command string) (string, error) {
+		return b.site.Run(b.ctx, append(strings.Fields(command), "--socket", t1.AdminSocket())...)
+	}
+	ok := func(out string, err error) string { b.Helper(); b.must(err); return out }
+	signIn := func(at *site.Node, name, role string) adminv1connect.AdminServiceClient {
+		return followLink(t, ok(b.site.Run(b.ctx, "console", "invite", name, "--role", role, "--socket", at.AdminSocket())), nil)
+	}
+	signedIn := func(session adminv1connect.AdminServiceClient) bool {
+		_, err := session.GetStatus(b.ctx, &adminv1.GetStatusRequest{})
+		return err == nil
+	}
+	ann, bob := signIn(t2, "Ann@Example.org", "operator"), signIn(t1, "bob", "operator")
+	b.failsWith("twice")(root("safeguards set --approvers ann@example.org,keeper/ANN@example.org"))
+	ok(root("safeguards set --approvers ann@example.ORG,bob"))
+	first := &adminv1.ApproveRequestRequest{Id: b.heldRequests(t1)[0].Id}
+	b.must(errors.Join(callOf(ann.ApproveRequest, first)(b.ctx), callOf(bob.ApproveRequest, first)(b.ctx)))
+	b.requestsEnd(t1, "SetSafeguards done")
+
+	// Any node lists and ends the sessions of all, but an approver's only for root or with approval.
+	if list := ok(root("host list --sessions")); !strings.Contains(list, "ann@example.org") || !strings.Contains(list, "bob") {
+		t.Errorf("the sessions are:\n%s", list)
+	}
+	b.failsWith("waits for approval")("", callOf(bob.SignOutOfConsole, &adminv1.SignOutOfConsoleRequest{Name: "operator/ANN@example.org"})(b.ctx))
+	b.failsWith("no such session")(root("console sign-out viewer/ann@example.org"))
+	ok(root("console sign-out operator/ann@example.org"))
+	if signedIn(ann) {
+		t.Error("the session on the other node continues")
+	}
+
+	// She signs in again without approval, also after a revocation, which is for one role only.
+	ann, viewer := signIn(t2, "ann@example.org", "operator"), signIn(t2, "ann@example.org", "viewer")
+	if out := ok(root("--json host revoke operator/Ann@example.org")); !strings.Contains(out, "viewer/ann@example.org has another role") {
+		t.Errorf("the revocation says: %s", out)
+	}
+	b.eventually("the revocation", func() bool { return !signedIn(ann) })
+	if again := signIn(t2, "ann@example.org", "operator"); !signedIn(again) || signedIn(ann) || !signedIn(viewer) {
+		t.Error("only the revoked session must have ended")
+	}
+	b.eventually("the event of the alert", func() bool { return strings.Contains(ok(root("--json events --kind request")), "sign-in-link") })
 }
 
 func TestDemoOpensTheConsole(t *testing.T) {

@@ -116,4 +116,29 @@ func TestDisksAreManagedFromANode(t *testing.T) {
 	run("group remove g")
 	b.inStateAt(node, "Unprotected")
 	b.exports(node, "a", "--at", "latest")
+
+	// Protecting them again is one call, of which a refusal leaves nothing.
+	released := func() *adminv1.Group {
+		st, err := client.GetStatus(b.ctx, &adminv1.GetStatusRequest{Group: groupName})
+		b.must(err)
+		return st.Groups[0]
+	}
+	before := released()
+	var moved []*adminv1.ConfiguredDisk
+	for _, disk := range before.Disks {
+		moved = append(moved, &adminv1.ConfiguredDisk{Name: disk.Name, Path: filepath.Join(offered, "moved-"+disk.Name)})
+		b.must(os.Rename(filepath.Join(b.dir, disk.Name), moved[len(moved)-1].Path))
+	}
+	again := func(disks []*adminv1.ConfiguredDisk, label string) error {
+		_, err := client.CreateGroup(b.ctx, &adminv1.CreateGroupRequest{Host: host.Name, Group: groupName, Again: true, Disks: disks, Labels: map[string]string{label: "1"}})
+		return err
+	}
+	b.failsWith("different disks")("", again([]*adminv1.ConfiguredDisk{{Path: d}}, "rack"))
+	b.failsWith("not valid")("", again(moved, "not valid"))
+	if now := released(); now.State != before.State || now.Epoch != before.Epoch {
+		t.Fatalf("after two refusals, the group is %s in epoch %d", now.State, now.Epoch)
+	}
+	b.must(again(moved, "rack"))
+	b.must(b.site.Call(b.ctx, node, nil, "resync", groupName))
+	b.inStateAt(node, "Protected")
 }

@@ -219,7 +219,6 @@ func TestASecondPersonMustApprove(t *testing.T) {
 		ok(alice("approve", other))
 		waits(disguise(create...))
 	}
-	waits(root("console", "invite", "bob", "--role", "operator"))
 	b.failsWith("cannot be skipped over the network")(alice("safeguards", "set", "--approvers-lost"))
 
 	// An approval is for one call by one person.

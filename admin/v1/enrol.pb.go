@@ -618,6 +618,7 @@ func (x *Authority) GetWaitsFor() []string {
 
 type ListHostsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Sessions      bool                   `protobuf:"varint,1,opt,name=sessions,proto3" json:"sessions,omitempty"` // list the console's sessions on all nodes instead of the hosts
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -652,12 +653,22 @@ func (*ListHostsRequest) Descriptor() ([]byte, []int) {
 	return file_admin_v1_enrol_proto_rawDescGZIP(), []int{9}
 }
 
+func (x *ListHostsRequest) GetSessions() bool {
+	if x != nil {
+		return x.Sessions
+	}
+	return false
+}
+
 type ListHostsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Hosts         []*Host                `protobuf:"bytes,1,rep,name=hosts,proto3" json:"hosts,omitempty"`
-	Authority     *Authority             `protobuf:"bytes,2,opt,name=authority,proto3" json:"authority,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Hosts          []*Host                `protobuf:"bytes,1,rep,name=hosts,proto3" json:"hosts,omitempty"`
+	Authority      *Authority             `protobuf:"bytes,2,opt,name=authority,proto3" json:"authority,omitempty"`
+	Sessions       []*ConsoleSession      `protobuf:"bytes,3,rep,name=sessions,proto3" json:"sessions,omitempty"`
+	SessionsListed bool                   `protobuf:"varint,4,opt,name=sessions_listed,json=sessionsListed,proto3" json:"sessions_listed,omitempty"` // false if they were not asked for, or if the node is too old
+	Warnings       []string               `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`                                    // the nodes whose sessions are missing
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListHostsResponse) Reset() {
@@ -700,6 +711,27 @@ func (x *ListHostsResponse) GetHosts() []*Host {
 func (x *ListHostsResponse) GetAuthority() *Authority {
 	if x != nil {
 		return x.Authority
+	}
+	return nil
+}
+
+func (x *ListHostsResponse) GetSessions() []*ConsoleSession {
+	if x != nil {
+		return x.Sessions
+	}
+	return nil
+}
+
+func (x *ListHostsResponse) GetSessionsListed() bool {
+	if x != nil {
+		return x.SessionsListed
+	}
+	return false
+}
+
+func (x *ListHostsResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -1004,7 +1036,7 @@ var File_admin_v1_enrol_proto protoreflect.FileDescriptor
 
 const file_admin_v1_enrol_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/enrol.proto\x12\x10redoubt.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9e\x02\n" +
+	"\x14admin/v1/enrol.proto\x12\x10redoubt.admin.v1\x1a\x15admin/v1/signin.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9e\x02\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x12\n" +
 	"\x04uses\x18\x02 \x01(\rR\x04uses\x12+\n" +
@@ -1057,11 +1089,15 @@ const file_admin_v1_enrol_proto_rawDesc = "" +
 	"\tAuthority\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12#\n" +
 	"\rrotation_step\x18\x02 \x01(\rR\frotationStep\x12\x1b\n" +
-	"\twaits_for\x18\x03 \x03(\tR\bwaitsFor\"\x12\n" +
-	"\x10ListHostsRequest\"|\n" +
+	"\twaits_for\x18\x03 \x03(\tR\bwaitsFor\".\n" +
+	"\x10ListHostsRequest\x12\x1a\n" +
+	"\bsessions\x18\x01 \x01(\bR\bsessions\"\xff\x01\n" +
 	"\x11ListHostsResponse\x12,\n" +
 	"\x05hosts\x18\x01 \x03(\v2\x16.redoubt.admin.v1.HostR\x05hosts\x129\n" +
-	"\tauthority\x18\x02 \x01(\v2\x1b.redoubt.admin.v1.AuthorityR\tauthority\"!\n" +
+	"\tauthority\x18\x02 \x01(\v2\x1b.redoubt.admin.v1.AuthorityR\tauthority\x12<\n" +
+	"\bsessions\x18\x03 \x03(\v2 .redoubt.admin.v1.ConsoleSessionR\bsessions\x12'\n" +
+	"\x0fsessions_listed\x18\x04 \x01(\bR\x0esessionsListed\x12\x1a\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"!\n" +
 	"\vHostRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"V\n" +
 	"\fHostResponse\x12*\n" +
@@ -1115,6 +1151,7 @@ var file_admin_v1_enrol_proto_goTypes = []any{
 	nil,                             // 19: redoubt.admin.v1.Host.LabelsEntry
 	(*durationpb.Duration)(nil),     // 20: google.protobuf.Duration
 	(*timestamppb.Timestamp)(nil),   // 21: google.protobuf.Timestamp
+	(*ConsoleSession)(nil),          // 22: redoubt.admin.v1.ConsoleSession
 }
 var file_admin_v1_enrol_proto_depIdxs = []int32{
 	20, // 0: redoubt.admin.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
@@ -1127,13 +1164,14 @@ var file_admin_v1_enrol_proto_depIdxs = []int32{
 	19, // 7: redoubt.admin.v1.Host.labels:type_name -> redoubt.admin.v1.Host.LabelsEntry
 	7,  // 8: redoubt.admin.v1.ListHostsResponse.hosts:type_name -> redoubt.admin.v1.Host
 	8,  // 9: redoubt.admin.v1.ListHostsResponse.authority:type_name -> redoubt.admin.v1.Authority
-	7,  // 10: redoubt.admin.v1.HostResponse.host:type_name -> redoubt.admin.v1.Host
-	8,  // 11: redoubt.admin.v1.RotateAuthorityResponse.authority:type_name -> redoubt.admin.v1.Authority
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	22, // 10: redoubt.admin.v1.ListHostsResponse.sessions:type_name -> redoubt.admin.v1.ConsoleSession
+	7,  // 11: redoubt.admin.v1.HostResponse.host:type_name -> redoubt.admin.v1.Host
+	8,  // 12: redoubt.admin.v1.RotateAuthorityResponse.authority:type_name -> redoubt.admin.v1.Authority
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_enrol_proto_init() }
@@ -1141,6 +1179,7 @@ func file_admin_v1_enrol_proto_init() {
 	if File_admin_v1_enrol_proto != nil {
 		return
 	}
+	file_admin_v1_signin_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -275,8 +275,13 @@ type CreateGroupRequest struct {
 	Adopt bool `protobuf:"varint,6,opt,name=adopt,proto3" json:"adopt,omitempty"`
 	// Refuse a disk that may hold data if the group waits for this host and has failed over:
 	// reverse replication would overwrite the disk.
-	OnlyEmpty     bool   `protobuf:"varint,7,opt,name=only_empty,json=onlyEmpty,proto3" json:"only_empty,omitempty"`
-	Host          string `protobuf:"bytes,8,opt,name=host,proto3" json:"host,omitempty"` // see ListHostDisksRequest
+	OnlyEmpty bool   `protobuf:"varint,7,opt,name=only_empty,json=onlyEmpty,proto3" json:"only_empty,omitempty"`
+	Host      string `protobuf:"bytes,8,opt,name=host,proto3" json:"host,omitempty"` // see ListHostDisksRequest
+	// With host: continue a group that the host has released. The node also protects the group again if it
+	// is unprotected. If the host refuses the request, neither side changes.
+	Again bool `protobuf:"varint,9,opt,name=again,proto3" json:"again,omitempty"`
+	// The host only checks that it could create the group once the site protects it. A node sets this for again.
+	CheckOnly     bool `protobuf:"varint,10,opt,name=check_only,json=checkOnly,proto3" json:"check_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -365,6 +370,20 @@ func (x *CreateGroupRequest) GetHost() string {
 		return x.Host
 	}
 	return ""
+}
+
+func (x *CreateGroupRequest) GetAgain() bool {
+	if x != nil {
+		return x.Again
+	}
+	return false
+}
+
+func (x *CreateGroupRequest) GetCheckOnly() bool {
+	if x != nil {
+		return x.CheckOnly
+	}
+	return false
 }
 
 type CreateGroupResponse struct {
@@ -1324,7 +1343,7 @@ const file_admin_v1_groups_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2!.redoubt.admin.v1.ConfiguredValueR\x05value:\x028\x01\x1a_\n" +
 	"\x0eUnappliedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x127\n" +
-	"\x05value\x18\x02 \x01(\v2!.redoubt.admin.v1.ConfiguredValueR\x05value:\x028\x01\"\xda\x03\n" +
+	"\x05value\x18\x02 \x01(\v2!.redoubt.admin.v1.ConfiguredValueR\x05value:\x028\x01\"\x8f\x04\n" +
 	"\x12CreateGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x126\n" +
 	"\x05disks\x18\x02 \x03(\v2 .redoubt.admin.v1.ConfiguredDiskR\x05disks\x12H\n" +
@@ -1334,7 +1353,11 @@ const file_admin_v1_groups_proto_rawDesc = "" +
 	"\x05adopt\x18\x06 \x01(\bR\x05adopt\x12\x1d\n" +
 	"\n" +
 	"only_empty\x18\a \x01(\bR\tonlyEmpty\x12\x12\n" +
-	"\x04host\x18\b \x01(\tR\x04host\x1a9\n" +
+	"\x04host\x18\b \x01(\tR\x04host\x12\x14\n" +
+	"\x05again\x18\t \x01(\bR\x05again\x12\x1d\n" +
+	"\n" +
+	"check_only\x18\n" +
+	" \x01(\bR\tcheckOnly\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +

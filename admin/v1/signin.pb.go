@@ -89,6 +89,7 @@ type InviteToConsoleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Url           string                 `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"` // a secret, which signs in once
 	Expires       *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=expires,proto3" json:"expires,omitempty"`
+	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -137,16 +138,133 @@ func (x *InviteToConsoleResponse) GetExpires() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *InviteToConsoleResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// ConsoleSession is a session or an unused sign-in link. Each belongs to one node.
+type ConsoleSession struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // not a secret
+	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Role          string                 `protobuf:"bytes,4,opt,name=role,proto3" json:"role,omitempty"`
+	Link          bool                   `protobuf:"varint,5,opt,name=link,proto3" json:"link,omitempty"`      // a link that has not been used yet
+	By            string                 `protobuf:"bytes,6,opt,name=by,proto3" json:"by,omitempty"`           // who created the link, or the identity provider
+	Address       string                 `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"` // from which the person signed in; may be empty
+	Issued        *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=issued,proto3" json:"issued,omitempty"`
+	Expires       *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=expires,proto3" json:"expires,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConsoleSession) Reset() {
+	*x = ConsoleSession{}
+	mi := &file_admin_v1_signin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsoleSession) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsoleSession) ProtoMessage() {}
+
+func (x *ConsoleSession) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_signin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsoleSession.ProtoReflect.Descriptor instead.
+func (*ConsoleSession) Descriptor() ([]byte, []int) {
+	return file_admin_v1_signin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ConsoleSession) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ConsoleSession) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *ConsoleSession) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ConsoleSession) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *ConsoleSession) GetLink() bool {
+	if x != nil {
+		return x.Link
+	}
+	return false
+}
+
+func (x *ConsoleSession) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *ConsoleSession) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *ConsoleSession) GetIssued() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Issued
+	}
+	return nil
+}
+
+func (x *ConsoleSession) GetExpires() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Expires
+	}
+	return nil
+}
+
 type SignOutOfConsoleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`       // ROLE/NAME, or NAME in any role
+	Session       string                 `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"` // the ID of one of that person's sessions or links; empty: all of them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SignOutOfConsoleRequest) Reset() {
 	*x = SignOutOfConsoleRequest{}
-	mi := &file_admin_v1_signin_proto_msgTypes[2]
+	mi := &file_admin_v1_signin_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -158,7 +276,7 @@ func (x *SignOutOfConsoleRequest) String() string {
 func (*SignOutOfConsoleRequest) ProtoMessage() {}
 
 func (x *SignOutOfConsoleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_signin_proto_msgTypes[2]
+	mi := &file_admin_v1_signin_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -171,12 +289,19 @@ func (x *SignOutOfConsoleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignOutOfConsoleRequest.ProtoReflect.Descriptor instead.
 func (*SignOutOfConsoleRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_signin_proto_rawDescGZIP(), []int{2}
+	return file_admin_v1_signin_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *SignOutOfConsoleRequest) GetName() string {
 	if x != nil {
 		return x.Name
+	}
+	return ""
+}
+
+func (x *SignOutOfConsoleRequest) GetSession() string {
+	if x != nil {
+		return x.Session
 	}
 	return ""
 }
@@ -190,7 +315,7 @@ type SignOutOfConsoleResponse struct {
 
 func (x *SignOutOfConsoleResponse) Reset() {
 	*x = SignOutOfConsoleResponse{}
-	mi := &file_admin_v1_signin_proto_msgTypes[3]
+	mi := &file_admin_v1_signin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -202,7 +327,7 @@ func (x *SignOutOfConsoleResponse) String() string {
 func (*SignOutOfConsoleResponse) ProtoMessage() {}
 
 func (x *SignOutOfConsoleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_signin_proto_msgTypes[3]
+	mi := &file_admin_v1_signin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -215,7 +340,7 @@ func (x *SignOutOfConsoleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignOutOfConsoleResponse.ProtoReflect.Descriptor instead.
 func (*SignOutOfConsoleResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_signin_proto_rawDescGZIP(), []int{3}
+	return file_admin_v1_signin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SignOutOfConsoleResponse) GetEnded() uint32 {
@@ -233,12 +358,24 @@ const file_admin_v1_signin_proto_rawDesc = "" +
 	"\x16InviteToConsoleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12+\n" +
-	"\x03ttl\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"a\n" +
+	"\x03ttl\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"}\n" +
 	"\x17InviteToConsoleResponse\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x124\n" +
-	"\aexpires\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"-\n" +
+	"\aexpires\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\x84\x02\n" +
+	"\x0eConsoleSession\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x12\n" +
+	"\x04role\x18\x04 \x01(\tR\x04role\x12\x12\n" +
+	"\x04link\x18\x05 \x01(\bR\x04link\x12\x0e\n" +
+	"\x02by\x18\x06 \x01(\tR\x02by\x12\x18\n" +
+	"\aaddress\x18\a \x01(\tR\aaddress\x122\n" +
+	"\x06issued\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x06issued\x124\n" +
+	"\aexpires\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"G\n" +
 	"\x17SignOutOfConsoleRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"0\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\asession\x18\x02 \x01(\tR\asession\"0\n" +
 	"\x18SignOutOfConsoleResponse\x12\x14\n" +
 	"\x05ended\x18\x01 \x01(\rR\x05endedB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
 
@@ -254,23 +391,26 @@ func file_admin_v1_signin_proto_rawDescGZIP() []byte {
 	return file_admin_v1_signin_proto_rawDescData
 }
 
-var file_admin_v1_signin_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_admin_v1_signin_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_admin_v1_signin_proto_goTypes = []any{
 	(*InviteToConsoleRequest)(nil),   // 0: redoubt.admin.v1.InviteToConsoleRequest
 	(*InviteToConsoleResponse)(nil),  // 1: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleRequest)(nil),  // 2: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*SignOutOfConsoleResponse)(nil), // 3: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*durationpb.Duration)(nil),      // 4: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),    // 5: google.protobuf.Timestamp
+	(*ConsoleSession)(nil),           // 2: redoubt.admin.v1.ConsoleSession
+	(*SignOutOfConsoleRequest)(nil),  // 3: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*SignOutOfConsoleResponse)(nil), // 4: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*durationpb.Duration)(nil),      // 5: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),    // 6: google.protobuf.Timestamp
 }
 var file_admin_v1_signin_proto_depIdxs = []int32{
-	4, // 0: redoubt.admin.v1.InviteToConsoleRequest.ttl:type_name -> google.protobuf.Duration
-	5, // 1: redoubt.admin.v1.InviteToConsoleResponse.expires:type_name -> google.protobuf.Timestamp
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	5, // 0: redoubt.admin.v1.InviteToConsoleRequest.ttl:type_name -> google.protobuf.Duration
+	6, // 1: redoubt.admin.v1.InviteToConsoleResponse.expires:type_name -> google.protobuf.Timestamp
+	6, // 2: redoubt.admin.v1.ConsoleSession.issued:type_name -> google.protobuf.Timestamp
+	6, // 3: redoubt.admin.v1.ConsoleSession.expires:type_name -> google.protobuf.Timestamp
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_signin_proto_init() }
@@ -284,7 +424,7 @@ func file_admin_v1_signin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_signin_proto_rawDesc), len(file_admin_v1_signin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

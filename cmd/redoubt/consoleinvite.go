@@ -1,12 +1,14 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/timeline"
@@ -18,7 +20,8 @@ func consoleInvite(a *app) *cobra.Command {
 		Use: "invite NAME", Short: "create a single-use sign-in link for a node's console", Args: args("NAME"),
 		Long: `The link is a secret. The node must have console.listen set. With an operator's certificate,
 you can create a link for a viewer, or one to sign in yourself.
-To invite anyone else, run the command on the node itself.`,
+To invite anyone else, run the command as root on the node. That needs no approval, and lifts
+a revocation of the name. On a site with approvers, inviting an operator or keeper raises an alert.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			life, err := timeline.ParseSpan(ttl)
 			if err != nil || life <= 0 {
@@ -33,12 +36,39 @@ To invite anyone else, run the command on the node itself.`,
 }
 
 func consoleSignOut(a *app) *cobra.Command {
-	return &cobra.Command{
-		Use: "sign-out NAME", Short: "end a person's console sessions on a node, and cancel their unused links", Args: args("NAME"),
+	var session string
+	c := &cobra.Command{
+		Use: "sign-out [ROLE/]NAME", Short: "end a person's console sessions on all nodes, and cancel their unused links", Args: args("NAME"),
+		Long: `Without a role, NAME means all roles. The command fails if there is no such session or link.
+"redoubt host list --sessions" lists them.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			return askAndShow(c.Context(), a, (*admin.Client).SignOutOfConsole, &adminv1.SignOutOfConsoleRequest{Name: args[0]}, func(w io.Writer, r *adminv1.SignOutOfConsoleResponse) {
-				fmt.Fprintf(w, "signed out %s on this node; sessions and sign-in links cancelled: %d\n", args[0], r.GetEnded())
+			q := &adminv1.SignOutOfConsoleRequest{Name: args[0], Session: session}
+			return askAndShow(c.Context(), a, (*admin.Client).SignOutOfConsole, q, func(w io.Writer, r *adminv1.SignOutOfConsoleResponse) {
+				fmt.Fprintf(w, "sessions and sign-in links of %s ended: %d\n", args[0], r.GetEnded())
 			})
 		}),
 	}
+	c.Flags().StringVar(&session, "session", "", "end only the session or link with this `ID`")
+	return c
+}
+
+func listSessions(ctx context.Context, a *app) error {
+	r, err := ask(ctx, a, (*admin.Client).ListHosts, &adminv1.ListHostsRequest{Sessions: true})
+	if err != nil {
+		return err
+	}
+	if !r.SessionsListed {
+		return &redoubt.Error{Op: "list sessions", Err: fmt.Errorf("the node is too old: %w", redoubt.ErrVersion), Hint: "upgrade all nodes first"}
+	}
+	return a.show(r, func(w io.Writer) {
+		t := newTable(w, "NAME", "ROLE", "NODE", "ID", "FROM", "EXPIRES", "ADMITTED BY")
+		for _, s := range r.Sessions {
+			from := s.Address
+			if s.Link {
+				from = "unused link"
+			}
+			t.row(s.Name, s.Role, s.Node, s.Id, from, stamp(s.Expires), s.By)
+		}
+		t.flush()
+	})
 }

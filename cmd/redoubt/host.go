@@ -25,9 +25,13 @@ func hostCommand(a *app) *cobra.Command {
 }
 
 func hostList(a *app) *cobra.Command {
-	return &cobra.Command{
+	var sessions bool
+	c := &cobra.Command{
 		Use: "list", Short: "list hosts and people, including those waiting for approval", Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
+			if sessions {
+				return listSessions(c.Context(), a)
+			}
 			return askAndShow(c.Context(), a, (*admin.Client).ListHosts, &adminv1.ListHostsRequest{}, func(w io.Writer, r *adminv1.ListHostsResponse) {
 				t := newTable(w, "NAME", "ROLE", "STATE", "GROUPS", "EXPIRES", "ADDRESSES", "LABELS", "KEY")
 				for _, h := range r.GetHosts() {
@@ -44,6 +48,8 @@ func hostList(a *app) *cobra.Command {
 			})
 		}),
 	}
+	c.Flags().BoolVar(&sessions, "sessions", false, "list the console's sessions and unused sign-in links instead")
+	return c
 }
 
 func shownName(h *adminv1.Host) string {

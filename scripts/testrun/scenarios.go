@@ -233,7 +233,7 @@ var scenarios = []*group{
 	{
 		name: "Creating a site, certificates and signing in",
 		tier: system,
-		tests: map[string]string{"systest": `TestAuthorityUnderLoad TestConsoleOfATeam TestDemoOpensTheConsole TestFirstCommandOutlastsTheDefaults
+		tests: map[string]string{"systest": `TestApproversSignInAgain TestAuthorityUnderLoad TestConsoleOfATeam TestDemoOpensTheConsole TestFirstCommandOutlastsTheDefaults
 			TestJoinWarnsOfAFirewall TestSiteInitCorrectsItsAddress TestSiteInitPrintsTheRecoveryKeyOnce
 			TestSpareCertificateCommandsNobody TestStrangersAtThePort`},
 		code: []string{

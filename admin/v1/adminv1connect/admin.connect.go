@@ -771,7 +771,7 @@ type AdminServiceClient interface {
 	RotateKeys(context.Context, *v1.RotateKeysRequest) (*v1.RotateKeysResponse, error)
 	// InviteToConsole makes a link that signs in to this node's console once (target).
 	InviteToConsole(context.Context, *v1.InviteToConsoleRequest) (*v1.InviteToConsoleResponse, error)
-	// SignOutOfConsole ends a person's sessions and links at this node (target).
+	// SignOutOfConsole ends a person's sessions and links on all nodes. It fails if there is none (target).
 	SignOutOfConsole(context.Context, *v1.SignOutOfConsoleRequest) (*v1.SignOutOfConsoleResponse, error)
 	// AddNode lets a new node join.
 	AddNode(context.Context, *v1.AddNodeRequest) (*v1.AddNodeResponse, error)
@@ -3825,7 +3825,7 @@ type AdminServiceHandler interface {
 	RotateKeys(context.Context, *v1.RotateKeysRequest) (*v1.RotateKeysResponse, error)
 	// InviteToConsole makes a link that signs in to this node's console once (target).
 	InviteToConsole(context.Context, *v1.InviteToConsoleRequest) (*v1.InviteToConsoleResponse, error)
-	// SignOutOfConsole ends a person's sessions and links at this node (target).
+	// SignOutOfConsole ends a person's sessions and links on all nodes. It fails if there is none (target).
 	SignOutOfConsole(context.Context, *v1.SignOutOfConsoleRequest) (*v1.SignOutOfConsoleResponse, error)
 	// AddNode lets a new node join.
 	AddNode(context.Context, *v1.AddNodeRequest) (*v1.AddNodeResponse, error)

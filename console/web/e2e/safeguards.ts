@@ -142,7 +142,6 @@ test("a deletion waits and is undone, and a second person approves", async ({ pa
   const retention = () => site.json("t1", "retention", "show", "mail");
   const notice = card(page, "Your request");
   const pending = card(page, "Pending requests");
-  // Once there are approvers, an invitation needs their approval too.
   const [bob, carol, vera] = [
     await site.invite("bob", "operator"),
     await site.invite("carol", "keeper"),
@@ -204,6 +203,7 @@ test("a deletion waits and is undone, and a second person approves", async ({ pa
   await expect.poll(async () => (await retention()).lock).toBeFalsy();
   await expect(page.getByRole("link", { name: "Requests", exact: true })).toBeVisible();
 
+  await site.run("t1", "safeguards", "set", "--approvers", "alice,bob,keeper/carol"); // They are too new to skip.
   await site.run("t1", "retention", "set", "mail", "every=5m");
   await act(page, "Skip delay");
   await expect(pending).toContainText("Agreed to skip the delay: keeper/carol");

@@ -5,6 +5,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { createInterface } from "node:readline";
 import { accessible, expect, test } from "./bed";
+import { button, card, confirm } from "./operator";
 
 test("a link signs in once, and signing out ends the session", async ({ page, context, site }) => {
   const link = await site.invite("bob", "viewer");
@@ -23,6 +24,35 @@ test("a link signs in once, and signing out ends the session", async ({ page, co
   await page.goto(link);
   await expect(page.getByRole("alert")).toContainText("already been used");
   await accessible(page);
+});
+
+test("sessions and links are listed and ended", async ({ page, site }) => {
+  const link = await site.invite("Ann@Example.org", "keeper");
+  await page.goto("/#/site/security");
+  await expect(card(page, "Sessions")).toContainText("alice");
+  const row = card(page, "Sessions").getByRole("row", { name: "ann@example.org" });
+  await expect(row).toContainText("Unused link");
+  await accessible(page);
+  await button(row, "Cancel link").click();
+  await confirm(page, "Cancel link");
+  await expect(row).toBeHidden();
+  await page.goto(link);
+  await expect(page.getByRole("banner")).toContainText("alice");
+});
+
+test("a tab does not act as someone who has signed in in another tab", async ({ page, context, site }) => {
+  await site.invite("dora", "viewer");
+  await page.goto("/#/site/security");
+  const row = card(page, "Sessions").getByRole("row", { name: "dora" });
+  await button(row, "Cancel link").click();
+  const other = await context.newPage();
+  await page.route("**/session", (route) => route.abort()); // The tab does not learn of the change.
+  await site.signIn(other, "eve", "operator");
+  await button(page.getByRole("dialog"), "Cancel link").click();
+  await expect(page.getByRole("dialog")).toContainText("eve has signed in in another tab");
+  expect(await site.run("t1", "host", "list", "--sessions")).toContain("dora");
+  await page.unrouteAll();
+  await expect(page.getByRole("banner")).toContainText("eve");
 });
 
 test("a page at another port cannot act with the session", async ({ context, page, baseURL }) => {

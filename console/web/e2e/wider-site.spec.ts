@@ -124,6 +124,15 @@ test("a host's disks are protected, changed and released, once it allows that", 
   await replicated(1);
   await site.run("t1", ...protect);
 
+  await button(page, "Protect a disk").click();
+  await dialog.getByLabel("Host", { exact: true }).selectOption("s1");
+  await dialog.getByLabel(second!).check();
+  await dialog.getByLabel("Group", { exact: true }).fill("spare");
+  await expect(dialog).toContainText("Group spare exists");
+  await button(dialog, "Protect").click();
+  await expect(dialog.getByRole("alert")).toContainText("choose another name");
+  await button(dialog, "Back").click();
+
   await page.goto("/#/groups/spare/settings");
   await button(page, "Add disks").click();
   await dialog.getByLabel(second!).check();
@@ -145,8 +154,13 @@ test("a host's disks are protected, changed and released, once it allows that", 
   await expect(page.getByText(`free for other use: ${first}`)).toBeVisible();
 
   await page.getByRole("link", { name: "Protect again" }).click();
-  await dialog.getByLabel(first!).check();
-  await equivalent(page, `redoubt group protect spare && sudo redoubt protect ${first} --host s1`);
+  await dialog.getByLabel("Disk first").selectOption(first!);
+  await dialog.getByLabel("Labels").fill("not valid=1");
+  await button(dialog, "Protect").click();
+  await expect(dialog.getByRole("alert")).toBeVisible();
+  expect((await site.json("t1", "group", "show", "spare")).state).toBe("Unprotected");
+  await dialog.getByLabel("Labels").fill("");
+  await equivalent(page, `redoubt group protect spare && sudo redoubt protect --host s1 --group spare first=${first}`);
   await confirm(page, "Protect");
   await act(page, "Resynchronise", "spare");
   await replicated(1);

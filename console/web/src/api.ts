@@ -1,18 +1,27 @@
 // The admin RPC, at the page's own origin.
 import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
 import { Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
+import { errorFromJsonBytes } from "@connectrpc/connect/protocol-connect";
 import { createConnectTransport } from "@connectrpc/connect-web";
 import { askForConsent } from "./consent";
 import { AdminService, ErrorDetailSchema } from "./gen/admin/v1/admin_pb";
 import { noticeHeld } from "./held";
-import { readSession } from "./session";
+import { asShown, readSession } from "./session";
 
 export async function send(input: RequestInfo | URL, init?: RequestInit): Promise<Response> {
-  const response = await fetch(input, init).catch(() => {
+  const response = await fetch(input, asShown(init)).catch(() => {
     throw new ConnectError("The node does not respond. Your request may or may not have reached it.", Code.Unavailable);
   });
   if (response.status === 401) void readSession();
   return response;
+}
+
+/** Starts a download, and throws the node's refusal. */
+export async function openDownload(address: string, signal?: AbortSignal): Promise<Response> {
+  const response = await send(address, { signal });
+  if (response.ok) return response;
+  const fallback = new ConnectError(`The download failed with status ${response.status}.`, Code.Unknown);
+  throw errorFromJsonBytes(new Uint8Array(await response.arrayBuffer()), undefined, fallback);
 }
 
 let actions = new AbortController();

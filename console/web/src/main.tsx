@@ -6,7 +6,7 @@ import "./style/shell.css";
 import { render } from "preact";
 import { SignIn } from "./pages/signin";
 import { replace, restoreAddress, route } from "./router";
-import { readSession, session, signIn } from "./session";
+import { readSession, session, shownPerson, signIn } from "./session";
 import { Shell } from "./shell";
 
 /** Signs in if the address is an invitation, and takes its token out of the browser's history. */
@@ -21,7 +21,7 @@ function redeem(): boolean {
 function Console() {
   if (!session.value) return null;
   const { person } = session.value;
-  return person ? <Shell key={person.name} person={person} /> : <SignIn />;
+  return person ? <Shell key={shownPerson()} person={person} /> : <SignIn />;
 }
 
 restoreAddress();

@@ -13,6 +13,23 @@ export interface Person {
 /** Undefined until the node has said whether there is a session. */
 export const session = signal<{ person?: Person; oidc?: boolean; problem?: string }>();
 
+/** ROLE/NAME of the person whom this tab shows. A sign-in in another tab changes the cookie, but not this. */
+export function shownPerson(): string {
+  const person = session.value?.person;
+  return person ? `${person.role}/${person.name}` : "";
+}
+
+/** Names the shown person in a request, which the node refuses if the session is someone else's by now. */
+export function asShown(init?: RequestInit): RequestInit {
+  const headers = new Headers(init?.headers);
+  headers.set("Redoubt-Person", encodeURIComponent(shownPerson()));
+  return { ...init, headers };
+}
+
+/** The address of a download. Like asShown, it names the shown person. */
+export const download = (kind: string, query: Record<string, string>) =>
+  `/download/${kind}?${new URLSearchParams({ as: shownPerson(), ...query })}`;
+
 interface Refusal {
   oidc?: boolean;
   message?: string;
@@ -50,7 +67,7 @@ export async function signIn(token: string): Promise<void> {
 }
 
 export async function signOut(): Promise<void> {
-  const response = await fetch("/session", { method: "DELETE" }).catch(() => undefined);
+  const response = await fetch("/session", asShown({ method: "DELETE" })).catch(() => undefined);
   if (!response?.ok && response?.status !== 401) throw new Error(`You are still signed in. ${unreachable}`);
   session.value = {};
   await readSession();

@@ -63,6 +63,9 @@ func (i Identity) Validate() error {
 	if _, err := ParseRole(string(i.Role)); err != nil {
 		return err
 	}
+	if i.Role.IsPerson() {
+		return checkCertifiedPerson(i.Name)
+	}
 	return redoubt.ValidName("certificate name", i.Name)
 }
 

@@ -28,6 +28,24 @@ func (r *Registry) Create(ctx context.Context, how Adoption, s Spec) (Group, err
 	return r.command(func() (record, error) { return r.create(ctx, how, s) })
 }
 
+// VetAgain returns the refusal that Create would give once the secondary site protects the group again.
+// It changes nothing.
+func (r *Registry) VetAgain(ctx context.Context, s Spec) error {
+	_, err := r.command(func() (record, error) {
+		rec := record{Spec: Spec{Name: s.Name}}.with(Change{Spec: s})
+		if _, err := r.find(s.Name); err == nil {
+			return rec, errGroupExists(s.Name)
+		}
+		if err := r.check(rec); err != nil {
+			return rec, err
+		}
+		cfg := r.resolve(rec).source()
+		cfg.Begun = false
+		return rec, r.host.VetAgain(ctx, cfg)
+	})
+	return err
+}
+
 // Change changes a group that a command has made: all that c says, durably, or nothing.
 // What the group has already is no change.
 func (r *Registry) Change(c Change) (Group, error) {
@@ -127,6 +145,10 @@ func (r *Registry) find(name string) (record, error) {
 	return record{}, &redoubt.Error{Op: "find group", Object: name, Err: redoubt.ErrNotFound, Hint: "run `redoubt group list` to see the groups of this host"}
 }
 
+func errGroupExists(name string) error {
+	return &redoubt.Error{Op: "create group", Object: name, Err: redoubt.ErrExists, Hint: "choose another name, or add a disk to the existing group with redoubt disk add"}
+}
+
 func errInFile(op, name, hint string) error {
 	return &redoubt.Error{Op: op, Object: name, Err: fmt.Errorf("the group is defined in the configuration file: %w", redoubt.ErrState), Hint: hint}
 }
@@ -134,7 +156,7 @@ func errInFile(op, name, hint string) error {
 func (r *Registry) create(ctx context.Context, how Adoption, s Spec) (record, error) {
 	rec := record{Spec: Spec{Name: s.Name}}.with(Change{Spec: s})
 	if _, err := r.find(s.Name); err == nil {
-		return rec, &redoubt.Error{Op: "create group", Object: s.Name, Err: redoubt.ErrExists, Hint: "choose another name, or add a disk to the existing group with redoubt disk add"}
+		return rec, errGroupExists(s.Name)
 	}
 	if i := r.index(s.Name); i >= 0 {
 		if err := r.purge(r.records[i]); err != nil {

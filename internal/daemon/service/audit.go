@@ -15,7 +15,6 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 	"github.com/redoubt-dr/redoubt/internal/site/calls"
 )
@@ -43,9 +42,7 @@ func (s *Service) AuditRefusals(may admin.AuthoriseFunc) admin.AuthoriseFunc {
 }
 
 func audited(ctx context.Context, spec connect.Spec) bool {
-	p, _ := admin.PeerFrom(ctx)
-	forwarded := p.Role == pki.RoleTarget && len(admin.ForwardedBy(ctx)) > 0
-	return spec.IdempotencyLevel != connect.IdempotencyNoSideEffects && !forwarded
+	return spec.IdempotencyLevel != connect.IdempotencyNoSideEffects && !fromAnotherNode(ctx)
 }
 
 // changesNothing reports whether a successful request only asked a question, or was a middle part of a seed.

@@ -27,6 +27,9 @@ func (s *configuration) CreateGroup(ctx context.Context, r *adminv1.CreateGroupR
 			return nil, err
 		}
 	}
+	if r.GetCheckOnly() {
+		return &adminv1.CreateGroupResponse{}, s.node.Groups.VetAgain(ctx, registry.Spec{Name: r.GetGroup(), Disks: wantedDisks(r.GetDisks()), Labels: r.GetLabels(), Settings: r.GetSettings()})
+	}
 	create := s.node.Groups.Create
 	if r.GetOrChange() {
 		create = s.node.Groups.Protect

@@ -198,7 +198,7 @@ func (s *Service) nameInUse(id pki.Identity) string {
 
 // namesOperator reports whether a confirmation of the plan names the operator.
 func namesOperator(p *plan.Plan, operator string) bool {
-	return slices.ContainsFunc(p.Actions(), func(a *plan.Action) bool { return slices.Contains(a.Operators, operator) })
+	return slices.ContainsFunc(p.Actions(), func(a *plan.Action) bool { return pki.ListsPerson(a.Operators, operator) })
 }
 
 // joinEvent describes the use of a token, which is no call of the admin API.

@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -201,7 +200,7 @@ func mayAnswer(ctx context.Context, run *catalog.Run, step string, refusesOrSkip
 		if s.Key != step || s.Action == nil || len(s.Action.Operators) == 0 {
 			continue
 		}
-		if who.Role != pki.RoleOperator || !slices.Contains(s.Action.Operators, who.Name) {
+		if who.Role != pki.RoleOperator || !pki.ListsPerson(s.Action.Operators, who.Name) {
 			return &redoubt.Error{Op: "answer step", Object: step, Err: fmt.Errorf("%s is not one of the operators who may confirm or skip this step: %w", who, redoubt.ErrDenied),
 				Hint: "the plan allows these operators: " + strings.Join(s.Action.Operators, ", ") + "; they must use their own certificate (--server https://HOST:PORT --identity DIR) or sign in to the console" +
 					fmt.Sprintf("; without them, root on a node can run redoubt plan confirm %[1]s %[2]s --refuse, then redoubt plan resume %[1]s --skip %[2]s", run.ID(), step)}

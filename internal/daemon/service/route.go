@@ -31,6 +31,7 @@ type router struct {
 	started time.Time
 
 	requireConsent func(ctx context.Context, method string, request any) error
+	protectAgain   func(context.Context, *adminv1.CreateGroupRequest) (*adminv1.CreateGroupResponse, error)
 }
 
 var _ connect.Interceptor = (*router)(nil)
@@ -39,6 +40,13 @@ var _ connect.Interceptor = (*router)(nil)
 func (r *router) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return r.afterReplay(func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
 		method := path.Base(req.Spec().Procedure)
+		if create, _ := req.Any().(*adminv1.CreateGroupRequest); create.GetAgain() && r.target != nil { // Both sides take part.
+			out, err := r.protectAgain(ctx, create)
+			if err != nil {
+				return nil, err
+			}
+			return connect.NewResponse(out), nil
+		}
 		out, err := r.elsewhere(ctx, method, req.Any())
 		if out != nil || err != nil {
 			return out, err

@@ -39,7 +39,6 @@ var safeguards = map[string]safeguard{
 	"DropBranch":           {guard: guardDropBranch},
 	"SetSafeguards":        {guard: guardSetSafeguards, obsolete: safeguardsChanged},
 	"CreateToken":          {guard: guardCreateToken},
-	"InviteToConsole":      {guard: guardInvite},
 	"ApproveHost":          {guard: guardApproveHost, obsolete: applicantChanged},
 	"RevokeHost":           {guard: guardRevoke, obsolete: keyReplaced},
 	"SignOutOfConsole":     {guard: guardSignOut},

@@ -1,9 +1,9 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"connectrpc.com/connect"
@@ -64,12 +64,16 @@ func keyReplaced(s *Service, r *requests.Request) string {
 	return ""
 }
 
-// guardSignOut protects the sessions of other approvers, whose next sign-in link would need approval.
-// The call is repeated by its author, because sessions belong to one node.
+// guardSignOut protects the sessions of other approvers, so that an intruder cannot keep them from
+// cancelling requests. The call is repeated by its author, so that it ends no session that begins days later.
 func guardSignOut(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
+	if atNodeOnly(ctx, "") == nil || fromAnotherNode(ctx) { // That node has applied this guard.
+		return c.next(ctx)
+	}
+	who := pki.ParsePerson(subject(c.request))
 	for _, role := range []pki.Role{pki.RoleOperator, pki.RoleKeeper} {
-		id := fmt.Sprintf("%s/%s", role, subject(c.request))
-		if slices.Contains(c.rules.Approvers, id) && id != person(ctx) && atNodeOnly(ctx, "") != nil {
+		id := pki.Identity{Role: cmp.Or(who.Role, role), Name: who.Name}.String()
+		if slices.Contains(c.rules.Approvers, id) && id != person(ctx) {
 			return c.approvedOrByRoot(ctx, requests.Request{Summary: "sign " + id + " out of the console", Repeat: true, Subject: map[string]string{revokedSubject: id}})
 		}
 	}

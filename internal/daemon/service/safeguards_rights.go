@@ -54,16 +54,6 @@ func guardCreateToken(ctx context.Context, c *guardedCall) (connect.AnyResponse,
 	return c.approved(ctx, requests.Request{Summary: summary, Repeat: true})
 }
 
-// guardInvite lets people invite viewers and themselves. The handler refuses all other invitations
-// that come over the network.
-func guardInvite(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
-	q := c.request.(*adminv1.InviteToConsoleRequest)
-	if !privileged(pki.Role(q.GetRole())) || atNodeOnly(ctx, "") != nil {
-		return c.next(ctx)
-	}
-	return c.approved(ctx, requests.Request{Summary: fmt.Sprintf("create a link that signs its holder in to the console as %s/%s", q.GetRole(), q.GetName()), Repeat: true})
-}
-
 func guardApproveHost(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
 	q := c.request.(*adminv1.ApproveHostRequest)
 	if len(c.rules.Approvers) == 0 {

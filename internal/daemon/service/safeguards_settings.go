@@ -15,7 +15,6 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/console"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
 	"github.com/redoubt-dr/redoubt/internal/site/calls"
@@ -64,16 +63,27 @@ func (s *heldRequests) SetSafeguards(ctx context.Context, q *adminv1.SetSafeguar
 		if after, err = s.wantedSafeguards(before, q); err != nil {
 			return nil, err
 		}
-		if describeChange(before, after) == "" {
-			return nil, nil
+		var docs []catalog.Document
+		switch {
+		case len(after.Approvers) == 0, len(q.GetApprovers()) > 0 && askedByRoot(ctx):
+			docs, err = requests.PutProbation(c, 0)
+		case len(before.Approvers) == 0:
+			docs, err = requests.PutProbation(c, min(before.Delay, after.Delay))
 		}
-		return requests.PutSettings(c, after)
+		if err != nil || describeChange(before, after) == "" {
+			return docs, err
+		}
+		settings, err := requests.PutSettings(c, after)
+		return append(docs, settings...), err
 	})
 	if err == nil && len(before.Approvers) == 0 && len(after.Approvers) > 0 {
 		err = s.endPrivilegedTokens(ctx)
 	}
 	return &adminv1.SetSafeguardsResponse{Safeguards: safeguardsMessage(after)}, err
 }
+
+// askedByRoot reports whether a call, or the request that it carries out, was made at a node's admin socket.
+func askedByRoot(ctx context.Context) bool { return strings.HasPrefix(caller(ctx), "uid ") }
 
 // endPrivilegedTokens deletes the unused tokens that would have needed approval.
 func (s *heldRequests) endPrivilegedTokens(ctx context.Context) error {
@@ -122,16 +132,16 @@ func (s *heldRequests) checkApprovers(names, known []string) (approvers []string
 	}
 	seen := map[string]bool{}
 	for _, name := range names {
-		p := console.Person{Role: pki.RoleOperator, Name: name}
-		if role, rest, ok := strings.Cut(name, "/"); ok {
-			p = console.Person{Role: pki.Role(role), Name: rest}
+		p := pki.Identity{Role: pki.RoleOperator, Name: pki.FoldName(name)}
+		if role, rest, ok := strings.Cut(p.Name, "/"); ok {
+			p = pki.Identity{Role: pki.Role(role), Name: rest}
 		}
 		enrolAgain := fmt.Sprintf("as root on a node, give that person a token of their own: redoubt token create --role %s --name %s", p.Role, p.Name)
-		inviter, err := s.site.Registrar.InvitingPerson(pki.Identity{Role: p.Role, Name: p.Name})
+		inviter, err := s.site.Registrar.InvitingPerson(p)
 		switch {
 		case err != nil:
 			return nil, err
-		case p.Role != pki.RoleOperator && p.Role != pki.RoleKeeper, p.Name == "", len(p.Name) > 100, p.Name != strings.TrimSpace(p.Name):
+		case p.Role != pki.RoleOperator && p.Role != pki.RoleKeeper, pki.CheckPersonName(p.Name) != nil:
 			return nil, badSafeguards(redoubt.ErrInvalid, "write NAME for an operator, or keeper/NAME", "%.120q is not the name of an operator or a keeper", name)
 		case seen[strings.ToLower(p.Name)]:
 			return nil, badSafeguards(redoubt.ErrInvalid, "name each person once", "the name %s is on the list twice", p.Name)

@@ -212,6 +212,7 @@ func New(n Node, src Source, t *Target) *Service {
 		reachability:  &h.reach,
 	}
 	r.requireConsent = s.requireConsent
+	r.protectAgain = s.protectAgain
 	s.heldRequests = here.held
 	s.files.host, s.files.branchTests = n, ts
 	st.requests = s.heldRequests

@@ -140,7 +140,7 @@ func (r *Registrar) newcomer(b *book, a application) (Host, error) {
 	if err := r.mayGiveName(b, g.By, h.ID()); err != nil {
 		return h, err
 	}
-	if g.Name == "" && isPerson(h.Role) && b.wasRevoked(h.ID()) {
+	if g.Name == "" && h.Role.IsPerson() && b.wasRevoked(h.ID()) {
 		return h, refuse("assign the name", h.ID().String(), redoubt.ErrExists, namedTokenHint(h.ID()), "the name belonged to a person whose certificate was revoked")
 	}
 	if old, err := b.find(h.ID().String()); err == nil && g.Name != "" { // it takes that one's place, and labels

@@ -115,13 +115,14 @@ func (b *book) hosts() []Host {
 
 // find returns the host that an operator means by NAME or ROLE/NAME.
 func (b *book) find(name string) (Host, error) {
+	folded := pki.FoldName(name)
 	found := slices.DeleteFunc(b.hosts(), func(h Host) bool {
-		short := strings.TrimPrefix(name, string(h.Role)+"/")
+		short := strings.TrimPrefix(folded, string(h.Role)+"/")
 		return short != h.Name && short != cmp.Or(h.Alias, h.Name)
 	})
 	switch len(found) {
 	case 0:
-		return Host{}, refuse("find host", name, redoubt.ErrNotFound, "run `redoubt host list` to list the hosts; to revoke a certificate that was issued by hand, name it as ROLE/NAME", "no host has this name")
+		return Host{}, refuse("find host", name, redoubt.ErrNotFound, "run `redoubt host list` to list the hosts; to revoke a user of the console or a certificate that was issued by hand, name it as ROLE/NAME", "no host has this name")
 	case 1:
 		return found[0], nil
 	}

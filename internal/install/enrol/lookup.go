@@ -22,7 +22,7 @@ func (r *Registrar) InvitingPerson(id pki.Identity) (string, error) {
 	h, _ := get(b, hostTable, id.String())
 	token, _ := get(b, tokenTable, h.Token) // Earlier versions did not set InvitedBy.
 	by := cmp.Or(h.InvitedBy, token.By)
-	if role, _, _ := strings.Cut(by, "/"); isPerson(pki.Role(role)) {
+	if role, _, _ := strings.Cut(by, "/"); pki.Role(role).IsPerson() {
 		return by, b.err
 	}
 	if h.Token != "" && by == "" {

@@ -143,8 +143,11 @@ func (r *Registrar) Revoke(ctx context.Context, name string, protected ...string
 	err = r.amend(effect.Ignore(ctx), func(b *book) error {
 		h, err := b.find(name)
 		if role, short, whole := strings.Cut(name, "/"); whole && errors.Is(err, redoubt.ErrNotFound) {
-			h = Host{Role: pki.Role(role), Name: short}
+			h = Host{Role: pki.Role(role), Name: pki.FoldName(short)}
 			err = h.ID().Validate()
+			if h.Role.IsPerson() { // A user of the console may have a name that no certificate can.
+				err = pki.CheckPersonName(h.Name)
+			}
 		}
 		if err != nil {
 			return err

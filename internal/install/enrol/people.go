@@ -2,6 +2,9 @@ package enrol
 
 import (
 	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/hex"
 	"slices"
 	"strings"
 
@@ -13,17 +16,13 @@ import (
 // it. So an operator may give out only their own name and names that the site has not heard of. Any
 // other name takes root on a node, who has the key of the site's authority anyway.
 
-func isPerson(role pki.Role) bool {
-	return role == pki.RoleOperator || role == pki.RoleKeeper || role == pki.RoleViewer
-}
-
 // ReserveNames tells the registrar about people who may have no certificate of the site. inUse
 // returns why a name belongs to such a person, or "" if it does not.
 func (r *Registrar) ReserveNames(inUse func(pki.Identity) string) { r.inUse.Store(&inUse) }
 
 // mayGiveName checks that by, as in Grant.By, may give the name id to a key.
 func (r *Registrar) mayGiveName(b *book, by string, id pki.Identity) error {
-	if !isPerson(id.Role) || !strings.HasPrefix(by, string(pki.RoleOperator)+"/") || by == id.String() {
+	if !id.Role.IsPerson() || !strings.HasPrefix(by, string(pki.RoleOperator)+"/") || by == id.String() {
 		return nil
 	}
 	var why string
@@ -51,7 +50,7 @@ func (b *book) wasRevoked(id pki.Identity) bool {
 // endTokensOf deletes the usable tokens that a person has made, or that give that person's name. It
 // spares a token that this book has changed, which is the one being used.
 func (b *book) endTokensOf(id pki.Identity) {
-	if !isPerson(id.Role) {
+	if !id.Role.IsPerson() {
 		return
 	}
 	for _, g := range all(b, tokenTable) {
@@ -69,4 +68,21 @@ func (b *book) invitedBy(id pki.Identity) []Host {
 		token, _ := get(b, tokenTable, h.Token) // earlier versions did not set InvitedBy
 		return cmp.Or(h.InvitedBy, token.By) != id.String() || h.ID() == id || h.State != Approved && h.State != Pending
 	})
+}
+
+// Readmit lets a revoked person sign in to the console again. The name is given a key that no one
+// has, so its earlier certificates and sessions stay revoked. Readmit reports whether id was revoked.
+func (r *Registrar) Readmit(ctx context.Context, id pki.Identity) (was bool, err error) {
+	key := make([]byte, 16)
+	_, _ = rand.Read(key) // It never fails.
+	err = r.amend(ctx, func(b *book) error {
+		except, revoked := b.site.Revoked[id.String()]
+		was = revoked && except == "" && id.Role.IsPerson()
+		if was {
+			b.revoke(id, pki.Fingerprint(hex.EncodeToString(key)))
+			put(b, hostTable, id.String(), nil)
+		}
+		return nil
+	})
+	return was, err
 }

@@ -100,3 +100,27 @@ func TestReadmissionDoesNotHideTheInviter(t *testing.T) {
 		t.Errorf("the inviter is %q: %v", by, err)
 	}
 }
+
+func TestPeopleWithAddressesAreRevokedAndReadmitted(t *testing.T) {
+	w := newWorld(t, 1, nil)
+	ann := pki.Identity{Role: pki.RoleOperator, Name: "ann@example.org"}
+	newcomer := w.newcomer("laptop")
+	w.must(w.use(newcomer, w.token(Grant{Role: ann.Role, Name: "Ann@Example.org", By: "uid 0"})))
+	old := w.load(newcomer.Dir)
+	if old.Identity() != ann {
+		t.Fatalf("the certificate names %s", old.Identity())
+	}
+	for _, name := range []string{"ANN@example.org", "viewer/Zoë Ng"} {
+		_, err := w.site().Revoke(t.Context(), name)
+		w.must(err)
+	}
+	for _, want := range []bool{true, false} {
+		if was, err := w.site().Readmit(t.Context(), ann); was != want || err != nil {
+			t.Fatalf("readmitted: %t, %v; want %t", was, err, want)
+		}
+	}
+	trust := w.site().view().trust
+	if trust.Revoked[ann.String()] == "" || trust.Check(old.Certificate().Leaf) == nil {
+		t.Errorf("the name must be usable, and its old certificate revoked: %v", trust.Revoked)
+	}
+}

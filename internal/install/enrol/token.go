@@ -111,7 +111,12 @@ const (
 func (r *Registrar) CreateToken(ctx context.Context, g Grant, life time.Duration) (Token, Grant, error) {
 	const op = "create token"
 	if g.Name != "" {
-		if err := redoubt.ValidName("name", g.Name); err != nil {
+		err := redoubt.ValidName("name", g.Name)
+		if g.Role.IsPerson() {
+			g.Name = pki.FoldName(g.Name)
+			err = pki.Identity{Role: g.Role, Name: g.Name}.Validate()
+		}
+		if err != nil {
 			return Token{}, g, err
 		}
 		g.Approved = true

@@ -33,6 +33,7 @@ var codedKinds = []string{events.KindRequest, events.KindLock, events.KindDetect
 var codeLevels = map[string]string{
 	events.CodeDeletionPending:   admin.HealthCritical,
 	events.CodeRequestPending:    admin.HealthWarning,
+	events.CodeLinkCreated:       admin.HealthWarning,
 	events.CodeLockViolated:      admin.HealthCritical,
 	events.CodeLockRecordLost:    admin.HealthWarning,
 	events.CodeCommandRefused:    admin.HealthWarning, // A change of leader can cause one.

@@ -86,6 +86,7 @@ const ActionRollback = "rollback"
 const (
 	CodeDeletionPending   = "deletion-pending"   // a new request deletes many recovery points, or changes the safeguards
 	CodeRequestPending    = "request-pending"    // any other new request
+	CodeLinkCreated       = "sign-in-link"       // root has invited an operator or a keeper, on a site with approvers
 	CodeTakenOver         = "taken-over"         // a standby has taken over the production disks of a node that failed
 	CodeLockViolated      = "lock-violated"      // the catalog contradicts a retention lock
 	CodeLockRecordLost    = "lock-record-lost"   // a node cannot read its own record of locks

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
@@ -172,6 +173,7 @@ func (q *Query) searchKeys() (sets [][]uint32) {
 	}
 	if q.Person != "" && !isLocalName(q.Person) {
 		sets = append(sets, []uint32{searchKey("person", objectName(q.Person)), searchKey("person", q.Person),
+			searchKey("person", objectName(pki.FoldName(q.Person))),
 			// The keys do not name the person behind a plan's run, which causes events of these kinds.
 			searchKey("kind", KindJob), searchKey("kind", KindAction), searchKey("kind", KindVCenter)})
 	}
@@ -203,7 +205,8 @@ func (q *Query) matches(e Event) bool {
 	}
 	person := personBehind(e.Person)
 	shown := isLocalName(q.Person) && strings.HasPrefix(actor(person, e.Node)+" on ", q.Person+" on ")
-	return named(q.Object, e.Object) && (shown || q.Person == e.Person || named(q.Person, person))
+	samePerson := q.Person == e.Person || named(q.Person, person) || named(pki.FoldName(q.Person), person)
+	return named(q.Object, e.Object) && (shown || samePerson)
 }
 
 // waitPause keeps a waiter from waking for every change of a busy catalog.

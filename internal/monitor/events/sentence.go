@@ -76,6 +76,8 @@ func describe(e *adminv1.Event) (what, detail string) {
 	switch {
 	case e.Kind == KindAction:
 		return describeCall(e, who)
+	case e.Kind == KindRequest && slices.Contains(e.Codes, CodeLinkCreated):
+		return "No approval was needed for a sign-in link", Name(e.Text)
 	case e.Kind == KindRequest:
 		return describeRequest(e, who)
 	case e.Kind == KindJob, e.Kind == KindPlan:

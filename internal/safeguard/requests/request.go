@@ -3,7 +3,6 @@ package requests
 import (
 	"crypto/rand"
 	"encoding/hex"
-	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -88,13 +87,17 @@ func NewID() string {
 // Rules decide whether requests are approved.
 type Rules struct {
 	Settings
-	trust pki.Trust
+	trust     pki.Trust
+	probation time.Duration // what is left of it
 }
 
 // GetRules returns the rules in force.
 func GetRules(c *catalog.Catalog) (r Rules, err error) {
 	if r.Settings, err = GetSettings(c); err == nil {
 		r.trust, err = enrol.StoredTrust(c)
+	}
+	if err == nil {
+		r.probation, err = probationTable.Value(c, single)
 	}
 	return r, err
 }
@@ -118,8 +121,11 @@ func (u Rules) Missing(r *Request) (n int, from []string) {
 }
 
 // MissingToSkip returns how many more approvers must agree to skip r's delay, and who can. Only the
-// approvers in force count, and not those that r itself would appoint.
+// approvers in force count, and not those that r itself would appoint or that are on probation.
 func (u Rules) MissingToSkip(r *Request) (n int, from []string) {
+	if u.probation > 0 {
+		return u.missingOf(nil, nil)
+	}
 	return u.missingOf(u.Approvers, r.AgreedToSkip)
 }
 
@@ -142,7 +148,9 @@ const ApproversLostHint = "to turn approvals off after at least 7 days, run `red
 func (u Rules) SkipHint(id string) string {
 	hint := "two approvers can skip the delay, but no retention lock, with `redoubt approve " + id + " --skip-delay`"
 	if len(u.Approvers) == 0 {
-		hint += "; first name them with `redoubt safeguards set --approvers NAME,NAME`"
+		hint += "; first name them with `redoubt safeguards set --approvers NAME,NAME`, as root on a node"
+	} else if u.probation > 0 {
+		hint += "; the approvers are new, so " + u.probationHint()
 	}
 	return hint
 }
@@ -151,9 +159,10 @@ func (u Rules) SkipHint(id string) string {
 func (u Rules) missingOf(approvers, agreed []string) (n int, from []string) {
 	n = 2
 	for _, person := range approvers {
+		person = pki.FoldName(person) // The request may be from an earlier version.
 		switch {
 		case u.Revoked(person):
-		case slices.Contains(agreed, person):
+		case pki.ListsPerson(agreed, person):
 			n--
 		default:
 			from = append(from, person)

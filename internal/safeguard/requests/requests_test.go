@@ -290,6 +290,32 @@ func TestTwoApproversSkipTheDelay(t *testing.T) {
 	})
 }
 
+func TestNewApproversCannotSkipTheDelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ann, bob = "operator/ann@example.org", "operator/bob"
+		s := newSite(t, Settings{Delay: time.Hour, Approvers: []string{"operator/Ann@Example.org", bob}})
+		s.must(s.Amend(t.Context(), func(c *catalog.Catalog) ([]catalog.Document, error) { return PutProbation(c, 12*time.Minute) }))
+		store, stop := s.start("t1")
+		id := s.submit(store, Request{Delay: time.Hour, By: ann})
+		time.Sleep(11 * time.Minute)
+		stop()
+		time.Sleep(time.Hour) // The time for which no node runs does not count.
+		store, stop = s.start("t1")
+		defer stop()
+		time.Sleep(time.Minute)
+		if _, err := store.SkipDelay(t.Context(), id, ann); !errors.Is(err, redoubt.ErrState) {
+			t.Fatalf("during the probation: %v", err)
+		}
+		time.Sleep(2 * time.Minute)
+		for _, person := range []string{ann, bob} {
+			_, err := store.SkipDelay(t.Context(), id, person)
+			s.must(err)
+		}
+		time.Sleep(2 * tick)
+		s.expect(store, id, Done, 1)
+	})
+}
+
 func TestFollowerWaitsOnlyForItsPredecessor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, Settings{Delay: time.Hour})

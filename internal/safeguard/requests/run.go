@@ -160,8 +160,12 @@ type Executor interface {
 func (s *Store) Run(ctx context.Context, x Executor, log *slog.Logger) {
 	var warnings complaint.Causes
 	var counts uint64
+	var probation probationClock
 	saved := time.Now()
 	for range uptime.NowAndAligned(ctx, tick) {
+		if err := probation.advance(ctx, s.node); err != nil && ctx.Err() == nil {
+			warnings.Warn(log, time.Now(), "probation", "cannot count the time until new approvers may skip delays", "err", err)
+		}
 		stored := s.node.Catalog().Document(waitedTable.Kind, single).Version
 		all, err := s.All()
 		open := 0

@@ -1,9 +1,11 @@
 package requests
 
 import (
+	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/site/document"
 )
 
@@ -30,7 +32,14 @@ var settingsTable = document.Versioned[Settings]("safeguards")
 const single = "site"
 
 // GetSettings returns the settings in force. After an error, nothing may be deleted.
-func GetSettings(c *catalog.Catalog) (Settings, error) { return settingsTable.Value(c, single) }
+func GetSettings(c *catalog.Catalog) (Settings, error) {
+	s, err := settingsTable.Value(c, single)
+	for i, name := range s.Approvers { // Earlier versions kept the case of e-mail addresses.
+		s.Approvers[i] = pki.FoldName(name)
+	}
+	slices.Sort(s.Approvers)
+	return s, err
+}
 
 // SettingsVersion changes whenever the settings do.
 func SettingsVersion(c *catalog.Catalog) uint64 {

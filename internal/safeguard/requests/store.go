@@ -318,6 +318,8 @@ func (s *Store) SkipDelay(ctx context.Context, id, person string) (r *Request, e
 			return refuse(redoubt.ErrState, ch.SkipHint(id), "the site has no approvers")
 		case ch.TooFewApprovers():
 			return refuse(redoubt.ErrState, ApproversLostHint, "too few approvers are left")
+		case ch.probation > 0:
+			return refuse(redoubt.ErrState, ch.probationHint(), "the approvers were appointed over the network, and have not yet been in force for as long as the delay")
 		case slices.Contains(r.AgreedToSkip, person):
 			return refuse(redoubt.ErrDenied, ask, person+" has already agreed to skip it, so another person must agree")
 		case !slices.Contains(from, person):

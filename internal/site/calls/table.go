@@ -181,7 +181,7 @@ var table = map[string]Call{
 	"VerifyRecoveryKey": {By: node, Op: "verify the recovery key", Loss: DestroysNothing, Safeguard: Harmless, Command: "key verify"},
 	"RotateKeys":        {By: node, Op: "rotate the site's keys", Loss: DestroysNothing, Safeguard: NeedsApproval, Command: "key rotate"},
 
-	"InviteToConsole":  {By: node, Op: "create a sign-in link for", Quorum: QuorumUnused, Loss: DestroysNothing, Safeguard: NeedsApproval, IssuesCredential: true, Object: "person", Command: "console invite"},
+	"InviteToConsole":  {By: node, Op: "create a sign-in link for", Quorum: QuorumUnused, Loss: DestroysNothing, Safeguard: Harmless, IssuesCredential: true, Object: "person", Command: "console invite"},
 	"SignOutOfConsole": {By: node, Op: "sign out", Quorum: QuorumUnused, Loss: DestroysNothing, Safeguard: NeedsApproval, Object: "person", Command: "console sign-out"},
 
 	"AddNode": {By: node, Op: "add node", Loss: DestroysNothing, Safeguard: NeedsApproval, Object: "node", Command: "node add",

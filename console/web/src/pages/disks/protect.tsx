@@ -2,6 +2,7 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { api } from "../../api";
+import { type Call, prepare } from "../../call";
 import { bytes, parseLabels, sentence } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
 import type { HostDisks } from "../../gen/admin/v1/groups_pb";
@@ -34,9 +35,12 @@ export function ProtectDisk({ label = "Protect a disk", kind }: { label?: string
       submit="Protect"
       form="protect-disk"
       kind={kind}
-      run={async (fields) =>
-        api.createGroup({ ...read(fields), disks: chosenDisks(fields), orChange: true, onlyEmpty: true })
-      }
+      call={(fields, done) => {
+        // Without orChange, the host refuses a group that it already has.
+        const { host, group, labels } = read(fields);
+        const request = { host, group: group || host, labels, disks: chosenDisks(fields), onlyEmpty: true };
+        return prepare("createGroup", request, done);
+      }}
       command={(fields) => {
         const { host, group, labels } = read(fields);
         return ["protect", ...chosenPaths(fields), ...flags({ host, group, label: pairs(labels) })];
@@ -56,11 +60,11 @@ export function ProtectAgain(props: { host: HostDisks; group: Group; onDone: (wa
   const { host } = props.host;
   const group = props.group.id;
   const stopped = allows(props.group, "Protect");
-  const read = (fields: FormData) => ({ disks: chosenDisks(fields), labels: parseLabels(text(fields, "labels")) });
-  async function run(fields: FormData) {
-    const request = { host, group, ...read(fields), orChange: true, onlyEmpty: true };
-    if (stopped) await api.protectGroup({ group });
-    props.onDone((await api.createGroup(request)).warnings);
+  function read(fields: FormData) {
+    const disks = props.group.disks.map(({ name }) => ({ name, path: text(fields, `disk ${name}`) }));
+    const missing = disks.find(({ path }) => !path);
+    if (missing) throw new Error(`Choose where disk ${missing.name} is.`);
+    return { disks, labels: parseLabels(text(fields, "labels")) };
   }
   return (
     <Action
@@ -68,34 +72,64 @@ export function ProtectAgain(props: { host: HostDisks; group: Group; onDone: (wa
       title={`Protect ${group} again`}
       submit="Protect"
       form="protect-again"
-      run={run}
-      command={(fields) => [
-        ...(stopped ? [["group", "protect", ...operands(group)]] : []),
-        ["protect", ...chosenPaths(fields), ...flags({ host, group, label: pairs(read(fields).labels) })],
-      ]}
+      call={(fields) =>
+        prepare("createGroup", { host, group, ...read(fields), again: true, onlyEmpty: true }, ({ warnings }) =>
+          props.onDone(warnings),
+        )
+      }
+      command={(fields) => {
+        const { disks, labels } = read(fields);
+        const paths = disks.map(({ name, path }) => `${name}=${path}`);
+        return [
+          ...(stopped ? [["group", "protect", ...operands(group)]] : []),
+          ["protect", ...flags({ host, group, label: pairs(labels) }), ...operands(...paths)],
+        ];
+      }}
     >
       <p>
-        Choose the disks that the group had on {host}: {props.group.disks.map(({ name }) => name).join(", ")}. The
-        release deleted their journal, so the group is then Critical until you resynchronise it. Existing recovery
-        points are kept. Its labels and its own settings must be set again.
+        Choose where each of the group's disks is on {host}. The release deleted their journal, so the group is then
+        Critical until you resynchronise it. Existing recovery points are kept. Its labels and its own settings must be
+        set again.
       </p>
-      <Candidates host={props.host} />
+      {props.group.disks.map(({ name, size }) => (
+        <PathOf key={name} name={name} size={size} host={props.host} />
+      ))}
+      <small>{sentence(props.host.allowHint)}.</small>
       <LabelsField />
     </Action>
   );
 }
 
+/** Asks which of a host's offers is a disk of a released group. */
+function PathOf({ name, size, host }: { name: string; size: bigint; host: HostDisks }) {
+  const [path, setPath] = useState("");
+  const offers = host.candidates.map((c) => [c.path, `${c.path} (${c.problem || bytes(c.size)})`]);
+  const options = { "": "Choose a disk", ...Object.fromEntries(offers) };
+  return (
+    <Select
+      label={`Disk ${name}`}
+      name={`disk ${name}`}
+      help={`It must have ${bytes(size)}.`}
+      options={options}
+      value={path}
+      onChange={setPath}
+    />
+  );
+}
+
+type Done = (answer: { warnings: string[] }) => unknown;
+
 /** An action whose dialog stays open to show the host's warnings, if there are any. */
-function WithWarnings(props: Omit<Props, "run"> & { run: (fields: FormData) => Promise<{ warnings: string[] }> }) {
+function WithWarnings(props: Omit<Props, "call" | "run"> & { call: (fields: FormData, done: Done) => Call }) {
   const [warnings, setWarnings] = useState<string[]>([]);
-  async function run(fields: FormData) {
-    if (warnings.length) return undefined;
-    const answer = await props.run(fields);
+  const done: Done = (answer) => {
     setWarnings(answer.warnings);
     return answer.warnings.length ? keepOpen : undefined;
-  }
-  const shown = warnings.length ? { submit: "Close", command: undefined, children: <Warnings of={warnings} /> } : {};
-  return <Action {...props} {...shown} run={run} onClose={() => setWarnings([])} />;
+  };
+  const step = warnings.length
+    ? { submit: "Close", call: undefined, command: undefined, children: <Warnings of={warnings} /> }
+    : { call: (fields: FormData) => props.call(fields, done) };
+  return <Action {...props} {...step} onClose={() => setWarnings([])} />;
 }
 
 function HostAndDisks() {
@@ -133,16 +167,27 @@ function Offer({ listed }: { listed: HostDisks }) {
       {(host) => (
         <IfAllowed host={host!}>
           <Candidates host={host!} />
-          <Field
-            label="Group"
-            name="group"
-            {...nameRule}
-            help="The disks of a group are recovered together. Leave it empty to name the group after the host."
-          />
+          <NewGroupName host={host!} />
           <LabelsField />
         </IfAllowed>
       )}
     </Answer>
+  );
+}
+
+function NewGroupName({ host: { host, groups } }: { host: HostDisks }) {
+  const [typed, setTyped] = useState("");
+  const name = typed.trim() || host;
+  const taken = groups.some((group) => group.name === name);
+  return (
+    <Field
+      label="Group"
+      name="group"
+      {...nameRule}
+      onInput={(event) => setTyped(event.currentTarget.value)}
+      help="The disks of a new group are recovered together. Leave it empty to name the group after the host."
+      error={taken ? `Group ${name} exists. Choose another name, or use Add disks on its Settings tab.` : undefined}
+    />
   );
 }
 
@@ -190,7 +235,7 @@ export function AddDisks({ host, group }: { host: HostDisks; group: string }) {
     <WithWarnings
       label="Add disks"
       title={`Add disks to ${group}`}
-      run={async (fields) => api.changeGroup({ host: host.host, group, disks: chosenDisks(fields) })}
+      call={(fields, done) => prepare("changeGroup", { host: host.host, group, disks: chosenDisks(fields) }, done)}
       command={(fields) => ["disk", "add", ...named(host.host, group, ...chosenPaths(fields))]}
     >
       <Candidates host={host} />

@@ -1,6 +1,6 @@
 // The settings and labels that a group has on its host.
 import { useState } from "preact/hooks";
-import { api } from "../../api";
+import { prepare } from "../../call";
 import { labels, parseLabels } from "../../format";
 import type { ConfiguredGroup } from "../../gen/admin/v1/groups_pb";
 import { flags, pairs } from "../../quote";
@@ -78,7 +78,9 @@ function Change({ host, group, onDone }: Props & { onDone: (warnings: string[]) 
       label="Change settings"
       submit="Save settings"
       title={`Settings of ${group.name}`}
-      run={async (fields) => onDone((await api.changeGroup({ host, group: group.name, ...read(fields) })).warnings)}
+      call={(fields) =>
+        prepare("changeGroup", { host, group: group.name, ...read(fields) }, ({ warnings }) => onDone(warnings))
+      }
       command={(fields) => {
         const { settings, unset, labels, unlabel } = read(fields);
         const options = flags({ unset, label: pairs(labels), unlabel });

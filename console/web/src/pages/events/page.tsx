@@ -11,9 +11,8 @@ import { Answer, Hint, Notice, Problem } from "../../ui/notice";
 import { Warnings } from "../../ui/point";
 import { State } from "../../ui/state";
 import { Time } from "../../ui/time";
-import { saveCSV } from "./csv";
 import { Integrity } from "./integrity";
-import { type Entry, type Filter, type Found, pageSize, search } from "./search";
+import { type Entry, type Filter, type Found, pageSize, saveCSV, search } from "./search";
 
 const anyOf = (values: string[]) => ({ "": "Any", ...Object.fromEntries(values.map((v) => [v, sentence(v)])) });
 const kinds = anyOf([

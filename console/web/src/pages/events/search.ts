@@ -1,7 +1,9 @@
 // Finds the events that match the filter in the page's address.
+import { create, toJsonString } from "@bufbuild/protobuf";
 import { timestampFromMs } from "@bufbuild/protobuf/wkt";
-import { api } from "../../api";
-import type { Event, ListEventsResponse } from "../../gen/admin/v1/events_pb";
+import { api, openDownload } from "../../api";
+import { type Event, ListEventsRequestSchema, type ListEventsResponse } from "../../gen/admin/v1/events_pb";
+import { download } from "../../session";
 
 export const pageSize = 50;
 
@@ -28,7 +30,7 @@ function instant(text?: string) {
   return timestampFromMs(Date.parse(text));
 }
 
-export function requestOf({ kind, outcome, object, person, since, until }: Filter) {
+function requestOf({ kind, outcome, object, person, since, until }: Filter) {
   return { kinds: kind ? [kind] : [], outcome, object, person, since: instant(since), until: instant(until) };
 }
 
@@ -51,4 +53,17 @@ export async function search(filter: Filter, before: bigint, signal: AbortSignal
     lastSeq,
     noLeader,
   };
+}
+
+/** Saves the matching events in the file that the node writes, which is that of `redoubt events export`. */
+export async function saveCSV(filter: Filter): Promise<void> {
+  const request = toJsonString(ListEventsRequestSchema, create(ListEventsRequestSchema, requestOf(filter)));
+  const response = await openDownload(download("events", { filter: request }));
+  const file = await response.blob().catch(() => {
+    throw new Error("The download was interrupted. Try again, or use redoubt events export.");
+  });
+  const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(file) });
+  link.download = "redoubt-events.csv";
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }

@@ -1,7 +1,6 @@
 // Reads a file of a recovery point, and decodes it if it is text.
-import { Code, ConnectError } from "@connectrpc/connect";
-import { errorFromJsonBytes } from "@connectrpc/connect/protocol-connect";
-import { send } from "../../api";
+import { openDownload } from "../../api";
+import { download } from "../../session";
 
 /** The size of the largest file that is shown or compared. */
 export const maxSize = 2 << 20;
@@ -18,15 +17,11 @@ export const invalidByte = 0xdc00;
 
 /** An SQLite database comes in an archive with its log, unless `&alone` is added. */
 export const downloadAddress = (group: string, at: string, path: string) =>
-  `/download/file?${new URLSearchParams({ group, at })}&path=${path}`;
+  `${download("file", { group, at })}&path=${path}`;
 
 /** Returns the content of a file, or null if it is larger than maxSize. */
 export async function readFile(address: string, signal: AbortSignal): Promise<Uint8Array | null> {
-  const response = await send(address, { signal });
-  if (!response.ok) {
-    const fallback = new ConnectError(`The download failed with status ${response.status}.`, Code.Unknown);
-    throw errorFromJsonBytes(new Uint8Array(await response.arrayBuffer()), undefined, fallback);
-  }
+  const response = await openDownload(address, signal);
   const reader = response.body!.getReader();
   const content = new Uint8Array(maxSize);
   // A reverse proxy may remove the length, so the bytes are counted as well.

@@ -6,7 +6,7 @@ import type { Group } from "../../gen/admin/v1/admin_pb";
 import type { GroupProps } from "../../group";
 import { useLoad } from "../../load";
 import { go, href } from "../../router";
-import { may } from "../../session";
+import { download, may } from "../../session";
 import { text as fieldText } from "../../ui/field";
 import { Card } from "../../ui/layout";
 import { Answer, Empty, Notice } from "../../ui/notice";
@@ -154,11 +154,7 @@ function Listing({ group, at, path, after, search }: Props) {
       </Answer>
       <div class="row">
         {inFileSystem && !search && (
-          <a
-            class="button"
-            download
-            href={`/download/archive?${new URLSearchParams({ group: group.id, at: point })}&path=${path}`}
-          >
+          <a class="button" download href={`${download("archive", { group: group.id, at: point })}&path=${path}`}>
             Download this directory
           </a>
         )}

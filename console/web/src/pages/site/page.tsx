@@ -14,6 +14,7 @@ import { Links } from "./links";
 import { Nodes } from "./nodes";
 import { Policies } from "./policies";
 import { Relays } from "./relays";
+import { Sessions } from "./sessions";
 
 const tabs = ["Nodes", "Hosts", "Policies", "Archive", "Security"] as const;
 
@@ -50,6 +51,7 @@ export function Site({ tab }: { tab?: string }) {
       {current === "Security" && (
         <>
           <Encryption />
+          <Sessions />
           <Certificates certificates={node?.certificates ?? []} />
         </>
       )}

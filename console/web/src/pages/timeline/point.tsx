@@ -7,7 +7,7 @@ import { bytes, dateTime, plural, sentence } from "../../format";
 import type { ResolvePointResponse } from "../../gen/admin/v1/timeline_pb";
 import { pointSpec, pointText, timeOf } from "../../point";
 import { go, href } from "../../router";
-import { may } from "../../session";
+import { download, may } from "../../session";
 import { Action } from "../../ui/action";
 import { NameField, text, TimeField } from "../../ui/field";
 import { Badge, Problem } from "../../ui/notice";
@@ -146,9 +146,7 @@ export function Point({ group, at, point, wanted, choose }: Props) {
               key={disk.id}
               class="button"
               download
-              href={
-                stale ? undefined : `/download/disk?${new URLSearchParams({ group, disk: disk.name, at: point.point })}`
-              }
+              href={stale ? undefined : download("disk", { group, disk: disk.name, at: point.point })}
             >
               Download {disk.name} ({bytes(disk.size)})
             </a>

@@ -4,6 +4,7 @@ import type { Group } from "../../gen/admin/v1/admin_pb";
 import type { Suspicion } from "../../gen/admin/v1/suspicion_pb";
 import { allows, atSecondary } from "../../group";
 import { href, route } from "../../router";
+import { asShown } from "../../session";
 import { Action } from "../../ui/action";
 
 /** See taskState in demo/guidedtasks.go. */
@@ -33,7 +34,7 @@ export interface Task {
 }
 
 export async function askDemo(path: string, init: RequestInit): Promise<Response> {
-  const response = await fetch(`/demo/${path}`, init);
+  const response = await fetch(`/demo/${path}`, asShown(init));
   if (!response.ok) throw new Error(await response.text());
   return response;
 }
