@@ -52,7 +52,7 @@ func testArchiveOfOtherSite(old *site) {
 	warned := func(s *site) bool {
 		r, err := s.a.Set(s.Context(), s.request())
 		s.must(err)
-		return strings.Contains(strings.Join(r.Warnings, " "), "--key")
+		return strings.Contains(strings.Join(r.Warnings, " "), "redoubt archive setup --bucket "+s.request().Url)
 	}
 	for range 2 { // the second setup finds the archive of the first
 		if warned(old) {
