@@ -104,7 +104,7 @@ func (p *parser) safeguards() {
 	each(p, "safeguards.approvers", t.Approvers, func(key, person string) {
 		role, name := splitPerson(person)
 		mayApprove := role == pki.RoleOperator || role == pki.RoleKeeper
-		if !mayApprove || name == "" || name != strings.TrimSpace(name) {
+		if !mayApprove || pki.CheckPersonName(name) != nil {
 			p.Add(key, "is not the name of an operator or a keeper", "write NAME for an operator, or keeper/NAME")
 		} else if seen[strings.ToLower(name)] {
 			p.Add(key, "is on the list twice", "name each person once")
@@ -118,6 +118,7 @@ func (p *parser) safeguards() {
 
 // splitPerson reads ROLE/NAME, or the NAME of an operator.
 func splitPerson(person string) (pki.Role, string) {
+	person = pki.FoldName(person)
 	if role, name, ok := strings.Cut(person, "/"); ok {
 		return pki.Role(role), name
 	}

@@ -30,6 +30,7 @@ func TestWhichRequestsContradictAFile(t *testing.T) {
 		{"locks: {max: 2h}", false, &adminv1.SetLockSettingsRequest{Max: "120m"}, fulfils},
 		{"safeguards: {delay: 1h}", false, &adminv1.SetSafeguardsRequest{Delay: minute}, contradicts},
 		{"safeguards: {approvers: [b, operator/a]}", false, &adminv1.SetSafeguardsRequest{Approvers: []string{"a", "b"}}, fulfils},
+		{"safeguards: {approvers: [A@example.org, b]}", false, &adminv1.SetSafeguardsRequest{Approvers: []string{"a@example.org", "b"}}, fulfils},
 		{"safeguards: {approvers: [a, b]}", false, &adminv1.SetSafeguardsRequest{NoApprovers: true}, contradicts},
 		{"safeguards: {delay: 2h, approvers: []}", false, &adminv1.SetSafeguardsRequest{Approvers: []string{"a", "b"}}, compatible},
 		{"safeguards: {approvers: []}", true, &adminv1.SetSafeguardsRequest{Approvers: []string{"a", "b"}}, contradicts},

@@ -131,7 +131,7 @@ func (p *planner) safeguards(ctx context.Context) {
 	text := func(delay span, approvers []string) map[string]string {
 		return map[string]string{"delay": delay.String(), "approvers": cmp.Or(strings.Join(approvers, ","), "none")}
 	}
-	before, approvers := span(or(has.Delay, 0)), p.newApprovers()
+	before, present, approvers := span(or(has.Delay, 0)), storedApprovers(has.Approvers), storedApprovers(p.newApprovers())
 	delay := span(or(cmp.Or(want.Delay, has.Delay), 0))
 	q := &adminv1.SetSafeguardsRequest{}
 	firstApprovers := len(has.Approvers) == 0 && len(approvers) > 0
@@ -142,11 +142,11 @@ func (p *planner) safeguards(ctx context.Context) {
 	if delay != before {
 		q.Delay = duration(want.Delay)
 	}
-	if !slices.Equal(approvers, has.Approvers) {
+	if !slices.Equal(approvers, present) {
 		q.Approvers, q.NoApprovers = approvers, len(approvers) == 0
 	}
 	to := text(delay, approvers)
-	s := p.add(settingSafeguards, fmt.Sprintf("delay %s, approvers %s", delay, to["approvers"]), text(before, has.Approvers), to, call(c.SetSafeguards, q))
+	s := p.add(settingSafeguards, fmt.Sprintf("delay %s, approvers %s", delay, to["approvers"]), text(before, present), to, call(c.SetSafeguards, q))
 	if !p.site.Outdated() {
 		p.check(ctx, s, &adminv1.CheckSettingRequest{Safeguards: q})
 	}
