@@ -101,7 +101,8 @@ type archiveText struct {
 }
 
 type eventsText struct {
-	Forward string `yaml:"forward"`
+	Forward string       `yaml:"forward"`
+	CA      *config.Tree `yaml:"ca"`
 }
 
 type vcenterText struct {
@@ -185,10 +186,7 @@ func (s *Site) Export() ([]byte, error) {
 func (s *Site) exportAccess(f *fileText) {
 	f.Safeguards = safeguardsText{(*span)(s.Safeguards.Delay), append([]string{}, s.Safeguards.Approvers...)}
 	if s.Forwarding != nil {
-		f.Events = &eventsText{}
-		if *s.Forwarding != events.Off {
-			f.Events.Forward = *s.Forwarding
-		}
+		f.Events = new(s.Forwarding.text())
 	}
 	if s.VCenter != nil {
 		f.VCenter = new(s.VCenter.text())
@@ -206,6 +204,14 @@ func (s *Site) exportAccess(f *fileText) {
 		}
 		f.Shares = append(f.Shares, t)
 	}
+}
+
+// text is empty if events are not forwarded. f may be nil.
+func (f *Forwarding) text() eventsText {
+	if f == nil || f.To == events.Off {
+		return eventsText{}
+	}
+	return eventsText{f.To, plainText(strings.TrimSpace(f.CA))}
 }
 
 // text leaves out the password.

@@ -138,7 +138,7 @@ func TestAFaultNamesItsLine(t *testing.T) {
 		{"[alice, bob, keeper/carol]", "[alice]", "", "2 to 20 approvers"},
 		{"keeper/carol", "viewer/carol", "", "operator or a keeper"},
 		{"keeper/carol", "keeper/Bob", "", "twice"},
-		{"tcp://syslog", "http://me:hunter2@syslog", "", "not a syslog address"},
+		{"tls://syslog", "http://me:hunter2@syslog", "", "not a syslog address"},
 		{"{file: secrets/vcenter.password}", "hunter2", "", "{file: PATH}"},
 		{"{file: secrets/db.chap}", "hunter2", "", "{file: PATH}"},
 		{"[192.0.2.10]", "[nowhere]", "group: db", "cannot use the portal"},

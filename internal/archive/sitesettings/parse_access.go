@@ -24,9 +24,10 @@ func (p *parser) events() {
 	if t == nil {
 		return
 	}
-	p.file.Forwarding, p.file.keys[settingForwarding] = &t.Forward, "events"
-	if t.Forward != "" {
-		p.check("events.forward", events.CheckDestination(t.Forward, ""))
+	f := &Forwarding{To: t.Forward, CA: p.value("events.ca", t.CA)}
+	p.file.Forwarding, p.file.keys[settingForwarding] = f, "events"
+	if *t != (eventsText{}) {
+		p.check("events.forward", events.CheckDestination(f.To, f.CA))
 	}
 }
 

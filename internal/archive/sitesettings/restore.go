@@ -12,7 +12,6 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
-	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 )
 
@@ -87,13 +86,7 @@ func (s *Settings) withholdAccess(site *Site, granted bool) (manual []string) {
 	if !restores("the approvers", strings.Join(s.Safeguards.Approvers, ", "), strings.Join(site.Safeguards.Approvers, ", "), "safeguards set") {
 		s.Safeguards.Approvers = nil
 	}
-	destination := func(to *string) string {
-		if or(to, events.Off) == events.Off {
-			return ""
-		}
-		return *to
-	}
-	if !restores(settingForwarding, destination(s.Forwarding), destination(site.Forwarding), "events forward") {
+	if !restores(settingForwarding, s.Forwarding.text().Forward, site.Forwarding.text().Forward, "events forward") {
 		s.Forwarding = nil
 	}
 	connection := func(v *VCenter) string {

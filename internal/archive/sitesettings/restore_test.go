@@ -36,9 +36,9 @@ func TestARestoreGrantsNothingUnasked(t *testing.T) {
 	}
 	defer client.Close()
 	newSite := func(delay time.Duration, approvers ...string) *Site {
-		return &Site{client: client, Settings: Settings{Archive: &Archive{}, Safeguards: Safeguards{&delay, approvers}, Forwarding: new(events.Off), Access: Access{VCenter: &VCenter{}}}}
+		return &Site{client: client, Settings: Settings{Archive: &Archive{}, Safeguards: Safeguards{&delay, approvers}, Forwarding: &Forwarding{To: events.Off}, Access: Access{VCenter: &VCenter{}}}}
 	}
-	const vcenter, forwarding = "redoubt@vsphere.local at vcenter.example.org", "tcp://syslog.example.org:514"
+	const vcenter, forwarding = "redoubt@vsphere.local at vcenter.example.org", "tls://syslog.example.org"
 	for _, c := range []struct {
 		site    *Site
 		granted bool

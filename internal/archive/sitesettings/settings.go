@@ -54,8 +54,8 @@ type Settings struct {
 	GroupMappings map[string]map[string]string `json:"group_mappings"`
 	Archive       *Archive                     `json:"archive"`
 
-	Safeguards Safeguards `json:"safeguards"`
-	Forwarding *string    `json:"forwarding"` // the destination of events; "" or events.Off if there is none
+	Safeguards Safeguards  `json:"safeguards"`
+	Forwarding *Forwarding `json:"forwarding"`
 
 	Access              // with secrets, except in a Site; the archive has only SealedAccess
 	SealedAccess Sealed `json:"access"`
@@ -65,6 +65,12 @@ type Settings struct {
 type Safeguards struct {
 	Delay     *time.Duration `json:"delay"`
 	Approvers []string       `json:"approvers,omitempty"` // ROLE/NAME, sorted
+}
+
+// Forwarding says where events are sent.
+type Forwarding struct {
+	To string `json:"to"` // events.Off, or "" in a file that names no destination
+	CA string `json:"ca,omitempty"`
 }
 
 // Access has the settings that give others access to disks, or the site access to VMs. They are
@@ -137,7 +143,7 @@ func (r *Reader) Public() (*Settings, error) {
 	locks := c.LockSettings()
 	s := &Settings{Format: format, Site: c.Cluster(), Policies: policies, Labels: labels, Retention: map[string]string{}, Locks: map[string]time.Duration{},
 		LockMax: &locks.Max, LockGrace: &locks.Grace, LockInterval: &locks.Interval, AlertHold: &hold, AlertRepeat: &repeat,
-		Safeguards: Safeguards{&safeguards.Delay, safeguards.Approvers}, Forwarding: &forwarding.To, Access: access,
+		Safeguards: Safeguards{&safeguards.Delay, safeguards.Approvers}, Forwarding: &Forwarding{forwarding.To, forwarding.CA}, Access: access,
 		Links: append([]link.Limit{}, links...), Mapping: mappings[""], GroupMappings: mappings, Archive: &Archive{}}
 	delete(mappings, "")
 	if a != nil {

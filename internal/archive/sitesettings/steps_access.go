@@ -27,17 +27,21 @@ func (p *planner) forwarding() {
 	if p.want.Forwarding == nil || p.unsupported(settingForwarding) {
 		return
 	}
-	if *p.want.Forwarding == "" && !p.Prune {
+	want, has := *p.want.Forwarding, *p.site.Forwarding
+	if want.To == "" && !p.Prune {
 		return
 	}
-	text := func(to string) any {
-		if to == events.Off {
-			return nil
+	text := func(f Forwarding) any {
+		if t := f.text(); t.Forward != "" {
+			return t
 		}
-		return eventsText{to}
+		return nil
 	}
-	q := &adminv1.ForwardEventsRequest{To: cmp.Or(*p.want.Forwarding, events.Off)}
-	s := p.add(settingForwarding, q.To, text(*p.site.Forwarding), text(q.To), call(p.site.client.ForwardEvents, q))
+	q := &adminv1.ForwardEventsRequest{To: cmp.Or(want.To, events.Off), Ca: want.CA}
+	if want.To == has.To { // As with "events forward", the destination keeps its CA.
+		want.CA = cmp.Or(want.CA, has.CA)
+	}
+	s := p.add(settingForwarding, q.To, text(has), text(want), call(p.site.client.ForwardEvents, q))
 	s.withSecrets = &adminv1.CheckSettingRequest{Forwarding: q}
 }
 

@@ -66,7 +66,7 @@ archive:
   rate: 20MiB
 
 events:
-  forward: tcp://syslog.example.org:514
+  forward: tls://syslog.example.org
 
 vcenter: # Only root on a node can change it.
   address: vcenter.example.org
