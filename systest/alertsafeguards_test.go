@@ -100,6 +100,7 @@ func TestAlertsAndTheArchiveGoOnlyAfterTheDelay(t *testing.T) {
 	appointment := b.heldRequests(n)[2].Id
 	as("bob", "approve", appointment)
 	b.eventually("the approvers", func() bool { return len(b.heldRequests(n)) == len(waiting) })
+	run("safeguards", "set", "--approvers", "alice,bob") // Root vouches for them, so they can skip delays.
 	for _, r := range waiting {
 		for _, name := range approvers {
 			as(name, "approve", r.Id, "--skip-delay")

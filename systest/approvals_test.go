@@ -53,6 +53,7 @@ func TestCallsThatNeedApprovalAreHeld(t *testing.T) {
 	ok(as("alice", "safeguards", "set", "--approvers", "alice,bob"))
 	ok(as("bob", "approve", b.heldRequests(t1)[0].Id))
 	b.requestsEnd(t1, "SetSafeguards done")
+	run("safeguards", "set", "--approvers", "alice,bob") // Root vouches for them, so they can skip delays.
 
 	// A policy that protects more needs no approval. One that protects less does, and still raises its alert.
 	ok(as("alice", "policy", "put", file("vault", "name: vault\nmatch: {hosts: {env: prod}}\narchive: {every: 1d, keep: 60d}\n")))

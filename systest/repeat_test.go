@@ -186,6 +186,7 @@ func TestSettingsCommandsCanBeRepeated(t *testing.T) {
 	_, err := b.site.Run(b.ctx, append([]string{"approve", b.heldRequests(t1)[0].Id}, bob.target...)...)
 	b.must(err)
 	b.requestsEnd(t1, "SetSafeguards done")
+	b.must(b.site.Call(b.ctx, t1, nil, "safeguards", "set", "--approvers", "alice,bob")) // Root's first call ends their probation.
 	for _, command := range append(settings, "safeguards set --approvers alice,bob", "host approve bob") {
 		node.again(command, 0)
 	}

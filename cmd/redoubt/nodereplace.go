@@ -25,7 +25,6 @@ A dead node that served failed-over disks may have the only copy of their last w
 			if err != nil {
 				return err
 			}
-			a.warn(r.Warnings)
 			if !noWait {
 				if _, err = a.waitNode(c.Context(), args[0], gone); err != nil {
 					return err

@@ -137,12 +137,6 @@ func (c *Checker) begin(id string) (end func()) {
 	}
 }
 
-// Has reports whether this node can run the script of that name.
-func (c *Checker) Has(script string) bool {
-	_, _, err := c.script(script)
-	return err == nil
-}
-
 // Missing returns why a check with this script could not start on this node, or nil.
 func (c *Checker) Missing(script string) error {
 	_, err := c.newRun(Request{Script: script})

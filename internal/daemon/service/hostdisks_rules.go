@@ -31,8 +31,8 @@ func (q siteRequest) onHostOnly(what string) error {
 
 func (q siteRequest) allowed() error { return q.node.Config.CheckRemoteProtect(q.op, q.group) }
 
-// hostOnlySetting reports whether the site may not set a key. Without nbd.clients, a port is open
-// to all users of the host.
+// hostOnlySetting reports whether the site may not set a key. Without nbd.clients, a port is served
+// without TLS.
 func hostOnlySetting(key string) bool { return config.HostOnly(key) || key == "nbd.clients" }
 
 // mayChange checks the settings and the new disks of a group, which need not exist.

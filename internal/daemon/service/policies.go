@@ -96,7 +96,7 @@ func (t *Target) lacks(p *policy.Policy) (out []string) {
 			timeline.FormatSpan(a.MaxKeep.AsDuration()), timeline.FormatSpan(keep)))
 	}
 	for _, c := range p.Checks {
-		if !t.Checker.Has(c.Script) {
+		if t.Checker.Missing(c.Script) != nil {
 			out = append(out, fmt.Sprintf("node %s cannot run the check %s: every node needs that script in its target.checks.scripts", t.Node.ID(), c.Script))
 		}
 	}

@@ -14,7 +14,8 @@ import (
 // a forwarded call, which anyone can send. The daemon has already checked that a node is a member of the site.
 func (r *router) checkCaller(ctx context.Context, call calls.Call, request any) error {
 	p, hasCaller := admin.PeerFrom(ctx) // What a node does by itself has none.
-	if call.ReadOnly || !hasCaller || p.Local || !r.answersAsHost(call, request) {
+	remoteChange := hasCaller && !p.Local && !call.ReadOnly
+	if !remoteChange || !r.answersAsHost(call, request) {
 		return nil
 	}
 	if call.AtHost == calls.Operators || call.AtHost == calls.Nodes && p.Role == pki.RoleTarget {
