@@ -96,7 +96,7 @@ nbd: {clients: [vm1]}
 	b.say(b.node, "policy", "delete", "gold")
 	b.refuses("--version 3", "policy", "show", "gold")
 	b.has(b.say(b.node, "policy", "versions", "gold"), "yes")
-	b.has(b.say(b.node, "policy", "list"), "APPLIED base 1 0 all all 0/1")
+	b.has(b.say(b.node, "policy", "list"), "APPLIED MATCHES base 1 0 all all 0/1 group db")
 }
 
 // policyBed is a running secondary site, to which a test adds hosts.

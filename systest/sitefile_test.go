@@ -81,7 +81,7 @@ policies:
 plans:
   - {version: 1, name: shop, stages: [{name: all, groups: [{name: %s}]}]}
 alerts:
-  hold: 7s
+  hold: 47m # No channel delivers, so none has to wait for the delay.
   channels:
     - {name: chat, webhook: {file: secrets/chat.url}, key: {file: secrets/chat.key}}
     - {name: pager, webhook: {file: secrets/pager.url}, format: slack}
@@ -166,7 +166,7 @@ archive: {bucket: %[4]s, rate: 8MiB}
 
 	// The delay and the second person apply, and each request is made once.
 	shorter := edit(text, long, short)
-	b.apply(edit(shorter, "7s", "9s"), local...).want(b, 4, false, "4:", "--shorten")
+	b.apply(edit(shorter, "47m", "49m"), local...).want(b, 4, false, "4:", "--shorten")
 	b.apply(shorter, append(local, "--shorten")...).want(b, 4, true, "waiting policy gold")
 	b.apply(shorter, local...).want(b, 4, false, "waiting protection from policies")
 	b.ok("request", "cancel", "--all")
@@ -179,7 +179,7 @@ archive: {bucket: %[4]s, rate: 8MiB}
 	as(bob, "approve", b.heldRequests(t1)[0].Id)
 	b.requestsEnd(t1, "SetSafeguards done")
 	b.secrets("pager.url", web.Addr+"/hunter5")
-	guarded := edit(shorter, "7s", "9s")
+	guarded := edit(shorter, "47m", "49m")
 	b.apply(guarded, alice...).want(b, 4, true, "waiting alert channel pager", "waiting alert timing")
 	b.apply(guarded, alice...).want(b, 4, false, "waiting alert channel pager", "waiting alert timing")
 	pending := b.heldRequests(t1)
