@@ -31,8 +31,10 @@ func policyListCommand(a *app) *cobra.Command {
 // matchedGroups names the groups that a policy matches, and those in which other policies override it.
 func matchedGroups(p *adminv1.SitePolicy) string {
 	switch {
-	case len(p.Matched) == 0:
+	case p.Groups == 0:
 		return "no group"
+	case len(p.Matched) == 0: // A node of an earlier version only counts them.
+		return "unknown"
 	case len(p.Overridden) > 0:
 		return store.NameGroups(p.Matched) + "; overridden in " + store.NameGroups(p.Overridden)
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -46,7 +47,9 @@ func (p *planner) archive(ctx context.Context) {
 	abandoned := []string{"this ends the maintenance of the archive in " + has.URL + ": locks are not extended, and expired data is not deleted"}
 	if want.URL == "" {
 		if p.Prune && has.URL != "" {
-			p.add(settingArchive, "", from, nil, call(c.RemoveArchive, &adminv1.RemoveArchiveRequest{})).Warnings = abandoned
+			q := &adminv1.RemoveArchiveRequest{}
+			s := p.add(settingArchive, "", from, nil, call(c.RemoveArchive, q))
+			s.Call, s.Warnings = q, abandoned
 		}
 		return
 	}
@@ -62,7 +65,7 @@ func (p *planner) archive(ctx context.Context) {
 		want.CA = []byte(cmp.Or(string(want.CA), string(has.CA)))
 	}
 	s := p.add(settingArchive, "", from, want.text(), call(c.SetArchive, q))
-	s.Value, s.withSecrets = strings.Join(s.Diff, "\n"), &adminv1.CheckSettingRequest{Archive: q}
+	s.Value, s.Call, s.withSecrets = strings.Join(s.Diff, "\n"), q, &adminv1.CheckSettingRequest{Archive: q}
 	if has.URL != "" && has.URL != want.URL {
 		s.Foreseen = abandoned
 	}
@@ -84,7 +87,13 @@ func (p *planner) channels(ctx context.Context) {
 	unwanted, count := pruned(p.Options, has, byName(p.want.OpenChannels, entry)), len(has)
 	var successors []string
 	removeOne := func() {
-		p.add(settingChannel+unwanted[0], "", has[unwanted[0]], nil, call(c.DeleteAlertChannel, &adminv1.DeleteAlertChannelRequest{Name: unwanted[0]})).Needs = successors
+		q := &adminv1.DeleteAlertChannelRequest{Name: unwanted[0]}
+		s := p.add(settingChannel+q.Name, "", has[q.Name], nil, call(c.DeleteAlertChannel, q))
+		s.Needs = successors
+		addsChannel := slices.ContainsFunc(p.want.OpenChannels, func(w *adminv1.PutAlertChannelRequest) bool { return find(has, w.Name) == nil })
+		if !addsChannel { // Otherwise the preview could wrongly say that no one is alerted any more.
+			s.Call = q
+		}
 		unwanted, count = unwanted[1:], count-1
 	}
 	for _, q := range p.want.OpenChannels {

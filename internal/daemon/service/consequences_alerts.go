@@ -9,6 +9,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/monitor/alert"
+	"github.com/redoubt-dr/redoubt/policy/store"
 )
 
 // This file says what the groups lose with an alert channel or the archive.
@@ -54,7 +55,7 @@ func (s *Service) channelRemovalConsequences(_ context.Context, q *adminv1.Delet
 	case !warnings && gone.Channel.Level == admin.HealthWarning:
 		text = "only Critical problems are still announced for "
 	}
-	return s.weakening(notice(text + someGroups(groups)))
+	return s.weakening(notice(text + store.NameGroups(groups)))
 }
 
 // archiveConsequences tells which groups the losses affect.
@@ -63,7 +64,7 @@ func (s *Service) archiveConsequences(losses []string) ([]*adminv1.Consequence, 
 	if len(groups) == 0 || len(losses) == 0 {
 		return nil, err
 	}
-	c := notice(fmt.Sprintf("for %s, %s", someGroups(groups), strings.Join(losses, "; ")))
+	c := notice(fmt.Sprintf("for %s, %s", store.NameGroups(groups), strings.Join(losses, "; ")))
 	if !works {
 		return []*adminv1.Consequence{c}, nil
 	}
@@ -77,16 +78,4 @@ func (s *Service) weakening(c *adminv1.Consequence) ([]*adminv1.Consequence, err
 		return list, err
 	}
 	return s.undoable(list), nil
-}
-
-// someGroups names the first few of at least one group.
-func someGroups(names []string) string {
-	const most = 10
-	switch {
-	case len(names) == 1:
-		return "group " + names[0]
-	case len(names) > most:
-		return fmt.Sprintf("the groups %s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-	}
-	return "the groups " + strings.Join(names, ", ")
 }

@@ -163,6 +163,11 @@ func (s *eventLog) AcceptEvents(ctx context.Context, r *adminv1.AcceptEventsRequ
 
 // ForwardEvents sets the syslog destination.
 func (s *eventLog) ForwardEvents(ctx context.Context, r *adminv1.ForwardEventsRequest) (*adminv1.ForwardEventsResponse, error) {
+	for _, peer := range s.node.Screen.Older() { // As the leader, a node of 0.6.0 would send nothing, and erase the CA.
+		if peer.Role == pki.RoleTarget && strings.HasPrefix(r.GetTo(), "tls://") {
+			return nil, &redoubt.Error{Op: "forward events", Err: fmt.Errorf("%s is too old for TLS destinations: %w", peer, redoubt.ErrState), Hint: "upgrade all nodes first"}
+		}
+	}
 	out := &adminv1.ForwardEventsResponse{To: r.GetTo()}
 	if events.Unencrypted(r.GetTo()) {
 		out.Warnings = append(out.Warnings, "events cross the network unencrypted; if the server supports TLS, use tls://HOST instead")

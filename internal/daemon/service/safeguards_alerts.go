@@ -35,12 +35,16 @@ func channelKey(name string) string { return "channel/" + name }
 // weakeningDelay returns how long a change waits that weakens the alerts, the archive or the
 // forwarding of events. A site that has no recovery points yet has nothing to lose.
 func (t *Target) weakeningDelay() (time.Duration, error) {
-	c := t.Node.Catalog()
-	site, err := requests.GetSettings(c)
-	if !slices.ContainsFunc(c.Groups(), func(g catalog.Group) bool { return g.Baseline != 0 }) {
+	site, err := requests.GetSettings(t.Node.Catalog())
+	if !t.hasPoints() {
 		return 0, err
 	}
 	return site.Delay, err
+}
+
+// hasPoints reports whether any group has a recovery point.
+func (t *Target) hasPoints() bool {
+	return slices.ContainsFunc(t.Node.Catalog().Groups(), func(g catalog.Group) bool { return g.Baseline != 0 })
 }
 
 // change answers a call that sets or removes the thing that r.Key names. If the call weakens
@@ -50,7 +54,8 @@ func (c *guardedCall) change(ctx context.Context, r requests.Request, weakens bo
 	if err != nil {
 		return nil, err
 	}
-	if r.Urgent = weakens; weakens && delay > 0 {
+	r.Urgent = weakens
+	if weakens && delay > 0 {
 		return c.postpone(ctx, c.method, c.request, r, unchanged)
 	}
 	key := r.Key

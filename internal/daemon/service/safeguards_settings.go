@@ -164,8 +164,7 @@ func guardSetSafeguards(ctx context.Context, c *guardedCall) (connect.AnyRespons
 		return nil, err
 	}
 	r := requests.Request{Key: key, Urgent: true, Summary: describeChange(now, want), Subject: map[string]string{"version": fmt.Sprint(requests.SettingsVersion(c.catalog()))}}
-	hasPoints := slices.ContainsFunc(c.catalog().Groups(), func(g catalog.Group) bool { return g.Baseline != 0 })
-	if want.Delay < now.Delay && hasPoints {
+	if want.Delay < now.Delay && c.site.hasPoints() {
 		r.Delay = now.Delay
 	}
 	switch peer, _ := admin.PeerFrom(ctx); {
