@@ -211,7 +211,7 @@ var tiers = append([]*group{
 		tests: map[string]string{"systest": `TestASiteIsSetUpFromOneFile`},
 		code: []string{
 			"internal/archive/sitesettings/", "internal/archive/archiver/compare.go", "internal/monitor/alert/compare.go", "internal/daemon/service/sitesettings.go",
-			"policy/store/check.go", "cmd/redoubt/sitefile.go", "admin/v1/sitesettings", "systest/sitefile_test.go",
+			"policy/store/change.go", "cmd/redoubt/sitefile.go", "admin/v1/sitesettings", "systest/sitefile_test.go",
 		},
 	},
 	// The scenarios above cover replication and failovers through one.
@@ -524,7 +524,7 @@ var tiers = append([]*group{
 	{
 		name:  "Alerts of real daemons, which mostly wait for hold times and elections",
 		tier:  platform,
-		tests: map[string]string{"systest": `TestAlertsSurviveKillsAndBadReceivers|TestAlertsAndTheArchiveGoOnlyAfterTheDelay`},
+		tests: map[string]string{"systest": `TestAlertsSurviveKillsAndBadReceivers TestAlertsAndTheArchiveGoOnlyAfterTheDelay`},
 		code: []string{
 			"internal/monitor/alert/", "internal/monitor/events/", "internal/daemon/alerts.go", "internal/daemon/service/alerts.go",
 			"internal/daemon/service/events_monitor.go", "cmd/redoubt/alert", "systest/alerts_test.go",
