@@ -211,6 +211,28 @@ func TestTwoApproversMustAgree(t *testing.T) {
 	}
 }
 
+func TestApprovalsDoNotOutliveARevocation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const alice, bob = "operator/alice", "operator/bob"
+		s := newSite(t, Settings{Approvers: []string{alice, bob}})
+		t1, stop := s.start("t1")
+		defer stop()
+		id := s.submit(t1, Request{Agreed: []string{alice}})
+		for _, trust := range []string{`{"revoked":{"operator/alice":""}}`, `{}`} {
+			s.must(s.Amend(t.Context(), func(c *catalog.Catalog) ([]catalog.Document, error) {
+				d := c.Document("site", "site")
+				d.Body = []byte(trust)
+				return []catalog.Document{d}, nil
+			}))
+			time.Sleep(time.Minute)
+		}
+		_, err := t1.Approve(t.Context(), id, bob)
+		s.must(err)
+		time.Sleep(time.Minute)
+		s.expect(t1, id, Pending, 0)
+	})
+}
+
 func TestRequestsEndWithoutRunning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, Settings{Approvers: []string{"operator/alice", "operator/bob"}})

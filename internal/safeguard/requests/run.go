@@ -196,6 +196,19 @@ func (s *Store) Run(ctx context.Context, x Executor, log *slog.Logger) {
 	}
 }
 
+// dropRevoked removes the agreements of revoked people, so that they do not count again if a name is readmitted.
+func (s *Store) dropRevoked(ctx context.Context, id string) error {
+	return s.amend(ctx, func(ch *change) error {
+		r, save, err := ch.edit("withdraw the approvals of request", id, Pending)
+		if err != nil {
+			return err
+		}
+		r.Agreed, r.AgreedToSkip = slices.DeleteFunc(r.Agreed, ch.Revoked), slices.DeleteFunc(r.AgreedToSkip, ch.Revoked)
+		save()
+		return nil
+	})
+}
+
 func (s *Store) pass(ctx context.Context, x Executor, all []*Request) error {
 	u, err := GetRules(s.node.Catalog())
 	if err != nil {
@@ -226,6 +239,11 @@ func (s *Store) pass(ctx context.Context, x Executor, all []*Request) error {
 	}
 	if err != nil || len(ended) > 0 {
 		return err
+	}
+	for _, r := range all {
+		if r.State == Pending && slices.ContainsFunc(r.Agreed, u.Revoked) {
+			err = errors.Join(err, s.dropRevoked(limited, r.ID))
+		}
 	}
 	for _, r := range all {
 		if r.Repeat || !s.Ready(u, r) || x.Blocked(r) || !s.node.IsLeader() {
