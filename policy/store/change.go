@@ -1,12 +1,14 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/timeline"
@@ -96,7 +98,7 @@ func (s *Store) Edit(ctx context.Context, op, object string, o Order, edits ...E
 		if o.DryRun {
 			return nil, nil
 		}
-		return docs, o.guard(op, object, changes)
+		return docs, cmp.Or(o.guard(op, object, changes), s.checkNodesHold(op, object, changes))
 	})
 	return changes, err
 }
@@ -177,6 +179,19 @@ func (s *Store) void(d *documents, g *catalog.Group, c Change) string {
 		return "the host no longer has the group"
 	}
 	return ""
+}
+
+// holdingCommandSet is the command set of the first release whose nodes hold back more than retention.
+const holdingCommandSet = 10
+
+// checkNodesHold refuses what must wait, but an older node would put into force at once.
+func (s *Store) checkNodesHold(op, object string, changes []Change) error {
+	i := slices.IndexFunc(changes, func(c Change) bool { return c.Weakens && !c.Shortens() })
+	if i < 0 || !s.delays() || cluster.AllHave(s.o.Cluster.Catalog(), holdingCommandSet) {
+		return nil
+	}
+	return &redoubt.Error{Op: op, Object: object, Hint: "upgrade all nodes first",
+		Err: fmt.Errorf("the change would %s, and older nodes would not wait for the site's safeguards: %w", DescribeWeakenings(changes[i:i+1])[0], redoubt.ErrState)}
 }
 
 // guard refuses to shorten retention unless the order says so.

@@ -25,6 +25,9 @@ func newGold(t *testing.T) *bed {
 	b.must(err)
 	b.create()
 	b.report("h", "gold")
+	_, err = b.s.Delete(t.Context(), "gold", Order{})
+	b.is(err, redoubt.ErrState) // A node may still run an older version.
+	b.must(b.node.RecordUpgrade(t.Context()))
 	return b
 }
 
