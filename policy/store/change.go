@@ -191,7 +191,7 @@ func (s *Store) checkNodesHold(op, object string, changes []Change) error {
 		return nil
 	}
 	return &redoubt.Error{Op: op, Object: object, Hint: "upgrade all nodes first",
-		Err: fmt.Errorf("the change would %s, and older nodes would not wait for the site's safeguards: %w", DescribeWeakenings(changes[i:i+1])[0], redoubt.ErrState)}
+		Err: fmt.Errorf("the change would %s, and older nodes would not wait for the site's safeguards: %w", DescribeWeakenings(changes[i : i+1])[0], redoubt.ErrState)}
 }
 
 // guard refuses to shorten retention unless the order says so.

@@ -163,8 +163,11 @@ var tiers = append([]*group{
 	{
 		name:  "One operator against the safeguards",
 		tier:  system,
-		tests: map[string]string{"cmd/redoubt": `TestLoneOperator`},
-		code:  []string{"internal/site/calls/", "internal/daemon/service/", "internal/safeguard/requests/", "policy/", "internal/testkit/simulator/"},
+		tests: map[string]string{"cmd/redoubt": `TestLoneOperator`, "systest": `TestAlertsAndTheArchiveGoOnlyAfterTheDelay`},
+		code: []string{
+			"internal/site/calls/", "internal/daemon/service/", "internal/safeguard/requests/", "policy/", "internal/testkit/simulator/",
+			"internal/monitor/alert/", "systest/alertsafeguards_test.go",
+		},
 	},
 	{
 		name:  "Critical health codes, from their daemon to an alert",
@@ -524,11 +527,10 @@ var tiers = append([]*group{
 	{
 		name:  "Alerts of real daemons, which mostly wait for hold times and elections",
 		tier:  platform,
-		tests: map[string]string{"systest": `TestAlertsSurviveKillsAndBadReceivers TestAlertsAndTheArchiveGoOnlyAfterTheDelay`},
+		tests: map[string]string{"systest": `TestAlertsSurviveKillsAndBadReceivers`},
 		code: []string{
 			"internal/monitor/alert/", "internal/monitor/events/", "internal/daemon/alerts.go", "internal/daemon/service/alerts.go",
 			"internal/daemon/service/events_monitor.go", "cmd/redoubt/alert", "systest/alerts_test.go",
-			"internal/daemon/service/safeguards_alerts.go", "internal/daemon/service/safeguards_archive.go", "systest/alertsafeguards_test.go",
 		},
 	},
 	{
