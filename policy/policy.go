@@ -58,6 +58,15 @@ func (l Labels) String() string {
 	return strings.Join(pairs, ",")
 }
 
+// Edited returns a copy of l without the labels in remove, and with those in set.
+func (l Labels) Edited(set Labels, remove []string) Labels {
+	out := Labels{}
+	maps.Copy(out, l)
+	maps.DeleteFunc(out, func(name, _ string) bool { return slices.Contains(remove, name) })
+	maps.Copy(out, set)
+	return out
+}
+
 // has reports whether l includes all of wanted.
 func (l Labels) has(wanted Labels) bool {
 	for name, value := range wanted {

@@ -72,7 +72,7 @@ func Weakens(key, from, to string) bool {
 		return slices.ContainsFunc(before.Checks(), func(c Check) bool { return !slices.ContainsFunc(after.Checks(), c.coveredBy) })
 	case KeyRPO:
 		if after.RPO() == 0 { // Only a target of a policy also holds while replication is paused.
-			return before.RPO() != 0 && before.RPO() <= defaultRPO
+			return before.RPO() != 0
 		}
 		return after.RPO() > cmp.Or(before.RPO(), defaultRPO)
 	case KeyShutdownGrace:
@@ -97,6 +97,8 @@ func DescribeWeakening(groups, key, from, to string) string {
 		return "stop the scheduled recovery checks of " + groups
 	case key == KeyChecks:
 		return fmt.Sprintf("change the recovery checks of %s from %q to %q", groups, from, to)
+	case key == KeyRPO && spanOr(to, 0) == 0:
+		return fmt.Sprintf("remove the RPO target of %s from %s", from, groups)
 	case key == KeyRPO:
 		return fmt.Sprintf("relax the RPO target of %s from %s to %s", groups, spanOrDefault(from), spanOrDefault(to))
 	case key == KeyShutdownGrace:

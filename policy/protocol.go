@@ -18,8 +18,9 @@ const (
 
 // A Relabelling asks how other labels would weaken the protection of a group.
 type Relabelling struct {
-	Group  string `json:"group"`
-	Labels Labels `json:"labels"`
+	Group  string   `json:"group"`
+	Set    Labels   `json:"set,omitempty"`
+	Remove []string `json:"remove,omitempty"`
 }
 
 // Question asks for the host's policies.

@@ -255,7 +255,7 @@ func TestASecondPersonMustApprove(t *testing.T) {
 	ok(alice("policy", "put", b.dir+"/gold"))
 	relabel := []string{"group", "set", groupName, "--label", "tier=none", "--host", host.Name}
 	b.eventually("the preview of the labels", func() bool {
-		return strings.Contains(ok(alice(append(relabel, "--dry-run")...)), "relax the RPO target of group "+groupName)
+		return strings.Contains(ok(alice(append(relabel, "--dry-run")...)), "remove the RPO target of 30s from group "+groupName)
 	})
 	ok(alice(relabel...))
 	b.eventually("the held target", func() bool {

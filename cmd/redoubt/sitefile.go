@@ -19,6 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/archive/sitesettings"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
+	"github.com/redoubt-dr/redoubt/policy"
 )
 
 func siteExportCommand(a *app) *cobra.Command {
@@ -343,10 +344,30 @@ func (s *siteApply) addRequests(ctx context.Context, out *appliedFile) {
 	for _, r := range all.GetRequests() {
 		reported := slices.ContainsFunc(out.Settings, func(x appliedSetting) bool { return x.Request == r.Id })
 		if r.Method == acceptPolicy && !reported {
-			out.Settings = append(out.Settings, appliedSetting{Setting: "protection from policies", Action: sitesettings.Change, Result: resultWaiting, Request: r.Id, Message: describeHeld(r)})
+			out.Settings = append(out.Settings, appliedSetting{Setting: settingProtection, Action: sitesettings.Change, Result: resultWaiting, Request: r.Id, Message: describeHeld(r)})
 		}
 	}
+	requested := slices.ContainsFunc(all.GetRequests(), func(r *adminv1.HeldRequest) bool { return r.Method == acceptPolicy })
+	if requested || s.dryRun && out.Changed { // The file may revert what is held back.
+		return
+	}
+	policies, err := query(ctx, s.app, s.timeout, (*admin.Client).ListPolicies, &adminv1.ListPoliciesRequest{})
+	if err != nil {
+		out.Warnings = append(out.Warnings, "cannot check that the policies are in force: "+errtext.Describe(err))
+	}
+	var held []string
+	for _, x := range policies.GetExceptions() {
+		if x.State == string(policy.Held) {
+			held = append(held, x.Group)
+		}
+	}
+	if len(held) > 0 {
+		out.Settings = append(out.Settings, appliedSetting{Setting: settingProtection, Action: sitesettings.Change, Result: resultWaiting,
+			Message: "the site holds weaker protection back; see redoubt policy status, and to allow it, run redoubt policy accept " + strings.Join(slices.Compact(held), " ")})
+	}
 }
+
+const settingProtection = "protection from policies"
 
 func describeHeld(r *adminv1.HeldRequest) string {
 	return fmt.Sprintf("request %s to %s runs by itself; to see what it waits for, run redoubt request show %[1]s", r.Id, r.Summary)

@@ -83,6 +83,31 @@ func TestASiteFileCancelsWhatContradictsIt(t *testing.T) {
 	})
 }
 
+func TestASiteFileIsJudgedByItsEffect(t *testing.T) {
+	withDeletionBed(t, func(b deletionBed) {
+		apply := func(label, high, low string) string {
+			text := fmt.Sprintf("version: 1\nhosts: [{name: s1, labels: {env: prod}}]\nsafeguards: {delay: 20s}\npolicies:\n"+
+				"- {name: high, priority: 1, match: {hosts: {%s: prod}}, rpo: 30s%s}\n- {name: low%s}\n", label, high, low)
+			return "site apply " + b.file("site.yaml", text)
+		}
+		const retention, removal = ", retention: every=400d", "remove the RPO target of 30s from group g"
+		b.run("t1", apply("env", retention, "")+" --shorten")
+		b.expect(true, "t1", apply("env", "", retention), "2 applied")
+		b.expect(true, "t1", apply("evn", "", retention)+" --dry-run", removal)
+		b.expect(false, "t1", apply("evn", "", retention), removal, "1 waiting")
+		b.expect(true, "t1", "policy explain g", "held: currently 30s")
+		b.expect(true, "t1", "status", "policy high no longer matches any group")
+		b.run("t1", "request cancel --all")
+		b.expect(false, "t1", apply("evn", "", retention), "redoubt policy accept g")
+		b.run("t1", "policy accept g")
+		b.expect(true, "t1", apply("env", "", retention), "cancelled request")
+
+		b.expect(false, "t1", apply("evn", "", retention), "1 waiting")
+		time.Sleep(30 * time.Second)
+		b.expect(true, "t1", "events --kind policy", "remove the RPO target")
+	})
+}
+
 func TestOnlyRootChangesVCenterInASiteFile(t *testing.T) {
 	withVCenterBed(t, func(b *vcenterBed) {
 		c := b.sim.Connection

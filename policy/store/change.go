@@ -118,9 +118,7 @@ func (s *Store) effects(before, after *documents, g *catalog.Group) (changes []C
 			}
 		case from == to:
 		case key == policy.KeyRetention:
-			r := s.retention(after, g)
-			r.has = *s.retention(before, g).allotment()
-			c, _ := r.grant()
+			c, _ := s.retentionAfter(before, after, g).grant()
 			changes = append(changes, c)
 		default:
 			c := newChange(g, key, from, to)
@@ -138,10 +136,10 @@ func (s *Store) store(before, after *documents, g *catalog.Group, changes []Chan
 	for _, c := range changes {
 		held := hold && c.Weakens
 		if c.Key == policy.KeyRetention {
-			r := s.retention(after, g)
+			r := s.retentionAfter(before, after, g)
 			_, doc := r.grant()
 			if held {
-				doc = r.lengthened(*s.retention(before, g).allotment(), r.wants)
+				doc = allotmentTable.Replace(before.allotments, g.UUID, new(r.lengthened(true)))
 			}
 			docs = append(docs, doc)
 		} else if slices.Contains(policy.ProtectionKeys, c.Key) {

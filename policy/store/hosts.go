@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -175,9 +174,7 @@ func LabelEdit(host string, set policy.Labels, remove []string) (labels policy.L
 			return nil, err
 		}
 		clear(labels)
-		maps.Copy(labels, d.labels[host].Value)
-		maps.DeleteFunc(labels, func(name, _ string) bool { return slices.Contains(remove, name) })
-		maps.Copy(labels, set)
+		maps.Copy(labels, d.labels[host].Value.Edited(set, remove))
 		if maps.Equal(labels, d.labels[host].Value) {
 			return nil, nil
 		}
@@ -196,7 +193,8 @@ func (s *Store) preview(_ context.Context, host string, q policy.Relabelling) (t
 		return nil, err
 	}
 	after := *before
-	reportTable.Stage(&after.reports, host, report{Groups: reported{q.Group: {Labels: q.Labels}}})
+	said, _ := before.reported(&g)
+	reportTable.Stage(&after.reports, host, report{Groups: reported{q.Group: {Labels: said.Labels.Edited(q.Set, q.Remove)}}})
 	return DescribeWeakenings(s.effects(before, &after, &g)), nil
 }
 

@@ -160,7 +160,7 @@ func TestAHostPreviewsOnlyItsOwnGroups(t *testing.T) {
 		host, tier string
 		want       int
 	}{{"h", "tin", len(gold)}, {"h", "gold", 0}, {"other", "tin", 0}} {
-		got, err := b.s.preview(t.Context(), c.host, policy.Relabelling{Group: "g", Labels: policy.Labels{"tier": c.tier}})
+		got, err := b.s.preview(t.Context(), c.host, policy.Relabelling{Group: "g", Set: policy.Labels{"tier": c.tier}})
 		if err != nil || len(got) != c.want {
 			t.Errorf("%+v: got %q, %v", c, got, err)
 		}
@@ -176,6 +176,35 @@ func TestRemovingALockFromAPolicyHasNoEffect(t *testing.T) {
 	if err != nil || len(changes) != 1 || changes[0].Void == "" {
 		t.Errorf("the preview is %+v (%v)", changes, err)
 	}
+}
+
+func TestRevertingATypingErrorWeakensNothing(t *testing.T) {
+	const year = "every=1h,1s=1d,1h=30d,1d=365d,bookmarks=365d" // The default has a tier that this lacks.
+	text := func(label string) string {
+		return "{name: p, match: {groups: {" + label + ": tin}}, rpo: 5m, retention: '" + year + "'}"
+	}
+	b := newBed(t)
+	b.s.o.Delays = func(*catalog.Catalog) bool { return true }
+	b.must(errors.Join(b.node.RecordUpgrade(t.Context()), b.put(text("tier"), Order{})))
+	b.create()
+	b.report("h", "tin")
+	for _, route := range []struct{ mistake, revert func() }{
+		{func() { b.must(b.put(text("teir"), Order{Shorten: true})) }, func() { b.must(b.put(text("tier"), Order{})) }},
+		{func() { b.report("h", "tni") }, func() { b.report("h", "tin") }},
+	} {
+		route.mistake()
+		b.keeps("every=1h,1s=1d,1m=3d,1h=30d,1d=365d,bookmarks=365d", policy.Held)
+		route.revert()
+		b.keeps(year, policy.Applied)
+		if held, err := b.s.HeldBack(); err != nil || len(held) > 0 {
+			t.Fatalf("the site still holds %v back (%v)", held, err)
+		}
+	}
+
+	// What the group has kept for longer is its own.
+	b.must(b.put(text("teir"), Order{Shorten: true}))
+	b.now = b.now.Add(revertWithin)
+	b.is(b.put(text("tier"), Order{}), redoubt.ErrState)
 }
 
 func TestALengthenedGroupStillFollowsPolicies(t *testing.T) {

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"time"
@@ -15,6 +14,9 @@ import (
 // youth is how long after a group's first contact its first labels may choose any retention.
 const youth = 10 * time.Minute
 
+// revertWithin is for how long allotment.Before counts. Later, the added tiers have points of their own.
+const revertWithin = 7 * timeline.Day
+
 const chosenRetention = "set with redoubt retention set"
 
 // allotment is the retention that policies have given a group. By itself it only grows.
@@ -22,6 +24,11 @@ type allotment struct {
 	Format    format           `json:"format"`
 	Retention *timeline.Policy `json:"retention"`          // nil: policies leave the group alone
 	Labelled  bool             `json:"labelled,omitempty"` // its first labels have had their say
+
+	// A change that is held back still adds the tiers that keep more. Before is the retention without
+	// them, to which the policies may return for a while, so that a mistake can be reverted.
+	Before *timeline.Policy `json:"before,omitempty"`
+	Since  time.Time        `json:"since,omitzero"`
 }
 
 func (a allotment) equal(b allotment) bool {
@@ -53,12 +60,22 @@ type retention struct {
 	has, wants timeline.Policy // has is in force at the next pass
 	labelled   bool            // the host has told the group's labels
 	young      bool
+	now        time.Time
 }
 
 func (s *Store) retention(d *documents, g *catalog.Group) retention {
+	return s.retentionFrom(d, g, d.allotments[g.UUID].Value)
+}
+
+// retentionAfter is the retention under other policies or labels, once the present ones have had their say.
+func (s *Store) retentionAfter(before, after *documents, g *catalog.Group) retention {
+	return s.retentionFrom(after, g, s.retention(before, g).next())
+}
+
+func (s *Store) retentionFrom(d *documents, g *catalog.Group, allotted allotment) retention {
 	said, ok := d.reported(g)
-	r := retention{d: d, g: g, allotted: d.allotments[g.UUID].Value, inForce: s.o.Cluster.Catalog().Retention(g.ID), by: d.set(g.Source).Strongest(policy.KeyRetention, said.Labels)}
-	r.labelled, r.young = ok && !said.Gone, s.o.Now().Sub(time.Unix(0, g.CreatedAt)).Abs() < youth
+	r := retention{d: d, g: g, now: s.o.Now(), allotted: allotted, inForce: s.o.Cluster.Catalog().Retention(g.ID), by: d.set(g.Source).Strongest(policy.KeyRetention, said.Labels)}
+	r.labelled, r.young = ok && !said.Gone, r.now.Sub(time.Unix(0, g.CreatedAt)).Abs() < youth
 	r.has, r.wants = r.inForce.Policy, timeline.DefaultPolicy()
 	if s.o.Retention != nil {
 		r.has, r.wants = *s.o.Retention, *s.o.Retention
@@ -75,7 +92,14 @@ func (s *Store) retention(d *documents, g *catalog.Group) retention {
 			r.wants = r.has // a later version wrote it
 		}
 	}
+	if r.mayRevert() && !policy.Shortens(*allotted.Before, r.wants) {
+		r.has = *allotted.Before
+	}
 	return r
+}
+
+func (r retention) mayRevert() bool {
+	return r.allotted.Before != nil && r.now.Sub(r.allotted.Since).Abs() < revertWithin
 }
 
 // concerned reports whether policies have, or had, a say in it.
@@ -90,7 +114,20 @@ func (r retention) next() allotment {
 	case r.young && r.labelled && !r.allotted.Labelled:
 		a.Retention = &r.wants
 	default:
-		a.Retention = new(policy.Lengthen(r.has, r.wants))
+		return r.lengthened(a.Labelled)
+	}
+	return a
+}
+
+// lengthened returns the allotment that keeps what the group keeps now, and what is wanted.
+func (r retention) lengthened(labelled bool) allotment {
+	a := allotment{Retention: new(policy.Lengthen(r.has, r.wants)), Labelled: labelled}
+	switch {
+	case a.Retention.Equal(r.wants):
+	case r.mayRevert():
+		a.Before, a.Since = r.allotted.Before, r.allotted.Since
+	case !a.Retention.Equal(r.has):
+		a.Before, a.Since = &r.has, r.now
 	}
 	return a
 }
@@ -110,14 +147,6 @@ func (r retention) grant() (Change, catalog.Document) {
 	return c, allotmentTable.Replace(r.d.allotments, r.g.UUID, &allotment{Retention: &r.wants, Labelled: r.next().Labelled})
 }
 
-// allotment returns the retention that the group has once the site has caught up with the policies.
-func (r retention) allotment() *timeline.Policy { return cmp.Or(r.next().Retention, &r.has) }
-
-// lengthened returns the allotment that keeps what either retention keeps.
-func (r retention) lengthened(from, to timeline.Policy) catalog.Document {
-	return allotmentTable.Replace(r.d.allotments, r.g.UUID, &allotment{Retention: new(policy.Lengthen(from, to)), Labelled: true})
-}
-
 // Lengthen makes a group also keep what the retention to keeps. Unless an operator has chosen the
 // group's retention, the group still follows the policies afterwards.
 func (s *Store) Lengthen(ctx context.Context, id redoubt.GroupID, to timeline.Policy) error {
@@ -135,8 +164,8 @@ func (s *Store) Lengthen(ctx context.Context, id redoubt.GroupID, to timeline.Po
 		if err != nil {
 			return nil, err
 		}
-		r := s.retention(d, g)
-		return []catalog.Document{r.lengthened(r.has, both)}, nil
+		longer := policy.Lengthen(s.retention(d, g).has, both)
+		return []catalog.Document{allotmentTable.Replace(d.allotments, g.UUID, &allotment{Retention: &longer, Labelled: true})}, nil
 	})
 	if err != nil {
 		return err

@@ -3,9 +3,7 @@ package service
 import (
 	"context"
 	"fmt"
-	"maps"
 
-	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/policy"
 )
@@ -44,26 +42,12 @@ func (s *Service) groupToCreate(r *adminv1.CreateGroupRequest) string {
 }
 
 // relabelled describes how a change of labels would weaken the protection of a group. The host need
-// not have the group, because the site still knows the labels of one that is protected again.
+// not have the group, because one that is protected again gets its labels back from the site.
 func (s *Service) relabelled(ctx context.Context, group string, set map[string]string, remove []string) (texts []string) {
-	if s.policies.host == nil {
+	if s.policies.host == nil || len(set)+len(remove) == 0 {
 		return nil
 	}
-	groups, labels := s.configuration.node.Groups, policy.Labels{}
-	for _, w := range groups.Waiting() {
-		if w.Name == group {
-			maps.Copy(labels, w.Labels)
-		}
-	}
-	maps.Copy(labels, groups.Labels(group))
-	for _, name := range remove {
-		delete(labels, name)
-	}
-	maps.Copy(labels, set)
-	if protectedHere(s.router.source, redoubt.GroupID(group)) != nil && maps.Equal(labels, groups.Labels(group)) {
-		return nil
-	}
-	for _, clause := range s.policies.host.Weakenings(ctx, policy.Relabelling{Group: group, Labels: labels}) {
+	for _, clause := range s.policies.host.Weakenings(ctx, policy.Relabelling{Group: group, Set: set, Remove: remove}) {
 		texts = append(texts, fmt.Sprintf("these labels would %s; the secondary site holds that back until you run `redoubt policy accept %s` on a node", clause, group))
 	}
 	return texts
