@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt/admin"
@@ -114,7 +115,11 @@ func (s *site) recordProtection(hasBranch bool) *protection {
 func (s *site) checkProtection() {
 	was, now := s.guarded, s.readProtection()
 	for _, key := range slices.Sorted(maps.Keys(now.settings)) {
-		if old, known := was.settings[key]; known && now.settings[key] != old {
+		old, known := was.settings[key]
+		if key == "retention" && hasTiers(now.settings[key], old) { // A change that waits still adds its tiers.
+			continue
+		}
+		if known && now.settings[key] != old {
 			fail("weaker protection", "%s was %q, and is now %q", key, old, now.settings[key])
 		}
 	}
@@ -134,6 +139,12 @@ func (s *site) checkProtection() {
 			fail("branch gone", "the host no longer has branch %s", id)
 		}
 	}
+}
+
+// hasTiers reports whether a retention has every tier of another one.
+func hasTiers(retention, other string) bool {
+	tiers := strings.Split(retention, ",")
+	return !slices.ContainsFunc(strings.Split(other, ","), func(tier string) bool { return !slices.Contains(tiers, tier) })
 }
 
 // outwaitRequests lets everything run that needs no second person, and then reads each point and branch.
