@@ -170,6 +170,8 @@ archive: {bucket: %[4]s, rate: 8MiB}
 	b.apply(shorter, append(local, "--shorten")...).want(b, 4, true, "waiting policy gold")
 	b.apply(shorter, local...).want(b, 4, false, "waiting protection from policies")
 	b.ok("request", "cancel", "--all")
+	b.apply(shorter, local...).want(b, 4, false, "waiting protection from policies")
+	b.apply(text, local...).want(b, 0, true, "applied policy gold")
 	as := func(person []string, args ...string) {
 		_, err := b.site.Run(b.ctx, append(args, person...)...)
 		b.must(err)
@@ -179,7 +181,7 @@ archive: {bucket: %[4]s, rate: 8MiB}
 	as(bob, "approve", b.heldRequests(t1)[0].Id)
 	b.requestsEnd(t1, "SetSafeguards done")
 	b.secrets("pager.url", web.Addr+"/hunter5")
-	guarded := edit(shorter, "47m", "49m")
+	guarded := edit(text, "47m", "49m")
 	b.apply(guarded, alice...).want(b, 4, true, "waiting alert channel pager", "waiting alert timing")
 	b.apply(guarded, alice...).want(b, 4, false, "waiting alert channel pager", "waiting alert timing")
 	pending := b.heldRequests(t1)
