@@ -59,5 +59,6 @@ test("an open page is shut when its person is revoked", async ({ page, site }) =
   await site.run("t2", "host", "revoke", "operator/leaver");
   await expect(page.getByRole("heading", { name: "Sign in" })).toBeVisible();
   await expect(page.getByRole("alert")).toContainText("session has ended");
-  await expect(site.invite("leaver", "operator")).rejects.toThrow("has been revoked");
+  await site.signIn(page, "leaver", "operator"); // Root's link lifts the revocation.
+  await expect(page.getByText("Live", { exact: true })).toBeVisible();
 });

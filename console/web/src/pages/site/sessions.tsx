@@ -21,7 +21,6 @@ export function Sessions() {
             <Warnings of={warnings} />
             <Table
               rows={sessions}
-              limit={20}
               id={({ node, id }) => node + id}
               empty={sessionsListed ? "No one is signed in to a node's console." : "This node is too old to list them."}
               columns={{
