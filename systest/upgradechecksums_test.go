@@ -34,10 +34,9 @@ func TestUpgradeKeepsStoredChecksums(t *testing.T) {
 	}
 	for _, dir := range []string{filepath.Join(node.Dir, "data", "target", "digests", groupName), filepath.Join(u.groupDir(), "digests")} {
 		for _, pattern := range []string{"*.sums*", "*.leaves*"} {
-			u.eventually("one "+pattern+" for each disk in "+dir, func() bool { // The host stores them after it has reported the result.
-				files, _ := filepath.Glob(filepath.Join(dir, pattern))
-				return len(files) == len(u.disks)
-			})
+			if files, err := filepath.Glob(filepath.Join(dir, pattern)); len(files) != len(u.disks) {
+				t.Fatalf("the release has stored %q in %s, want one %s for each disk: %v", files, dir, pattern, err)
+			}
 		}
 	}
 	nodeReadsLittle := func(during string, f func()) {
